@@ -117,8 +117,8 @@ func (n *Node) Ready(ctx context.Context) error { return n.instance.Ready(ctx) }
 // error explains why the node was not ready.
 func (n *Node) WaitReady(ctx context.Context) error { return n.instance.WaitReady(ctx) }
 
-// VerifyMaster returns nil if a quorum confirms that this node is the master. Only confirmations
-// obtained after the call starts count.
+// VerifyMaster returns nil if a quorum confirms that this node is the master, and the cluster is
+// neither a standby nor fenced. Only confirmations obtained after the call starts count.
 func (n *Node) VerifyMaster(ctx context.Context) error { return n.instance.VerifyMaster(ctx) }
 
 // Dial opens an in-process connection to the data port, even if that port is disabled. The node

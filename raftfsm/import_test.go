@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/ownership"
 )
 
 // importRig is a rig whose node is the master of a cluster that is importing from a Redis server.
@@ -42,7 +43,17 @@ func newImportRig(t *testing.T) *importRig {
 
 func (r *importRig) begin() {
 	r.t.Helper()
-	wantOutcomes(r.t, r.submit(r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportFollowing, Source: "old:6379"}))), ok)
+	wantOutcomes(r.t, r.submit(r.enter(ownership.Following)), ok)
+}
+
+// enter returns the operation that changes the current ownership state to the given phase.
+func (r *importRig) enter(phase ownership.Phase) command.Request {
+	r.t.Helper()
+	next := &ownership.State{Phase: phase, Peer: ownership.Peer{Kind: ownership.Redis, Addr: "old:6379"}}
+	if current := r.store.Ownership(); current != nil {
+		next.Version = current.Version
+	}
+	return r.request("", command.OwnershipSet(next, &store.Import{}))
 }
 
 func (r *importRig) request(user string, args [][]byte) command.Request {
@@ -152,9 +163,7 @@ func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 	if r.value("kept") != "v" || r.value("prolonged") != "v" || r.value("late") != "v" {
 		t.Error("a key whose TTL the source extended is missing")
 	}
-	done := *r.store.Import()
-	done.Phase = store.ImportDone
-	wantOutcomes(t, r.submit(r.request("", command.ImportSet(done.Version, &done))), ok)
+	wantOutcomes(t, r.submit(r.enter(ownership.Primary)), ok)
 	if expired, _ := r.store.Expired(nil, r.fsm.Now(), 10); len(expired) != 1 || expired[0].Key != "expiring" {
 		t.Errorf("%v are expired after the import, want only the key whose TTL was not extended", expired)
 	}
@@ -173,9 +182,9 @@ func TestOnlySourceWritesDuringImport(t *testing.T) {
 	if got[0] != follows || !strings.Contains(got[1], "READONLY") || !strings.Contains(got[2], "READONLY") || r.value("k") != "v" {
 		t.Errorf("got %q, and k is %s", got, r.value("k"))
 	}
-	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Version, nil))), ok)
+	wantOutcomes(t, r.submit(r.enter(ownership.Primary)), ok)
 	wantOutcomes(t, r.submit(write), ok)
-	again := r.submit(r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportCopying, Source: "old:6379"})))
+	again := r.submit(r.enter(ownership.Syncing))
 	wantOutcomes(t, again, "-"+string(resp.ErrImportNotEmpty)+"\r\n")
 	r.replay(r.table)
 }
@@ -184,7 +193,7 @@ func TestOnlySourceWritesDuringImport(t *testing.T) {
 // imported elements would never be delivered to them.
 func TestImportReleasesWaiters(t *testing.T) {
 	r := newImportRig(t)
-	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Version, nil))), ok)
+	wantOutcomes(t, r.submit(r.enter(ownership.Primary)), ok)
 	wait := call(t, r.table, "blpop q 0")
 	wait.Wait = store.WaitID{Process: 1, Seq: 1}
 	if r.submit(wait); r.store.WaiterCount() != 1 {
@@ -218,10 +227,46 @@ func TestImportRejectsCommandsAboveClusterLevel(t *testing.T) {
 	}
 }
 
-// A restored cluster does not continue an import that the original cluster was running. It accepts
-// writes, and it must not start a cutover on the import source or disconnect the source's clients
-// (P1).
-func TestRestoredClusterHasNoImport(t *testing.T) {
+// A fenced cluster rejects all client writes, including scripts and transactions. An ownership
+// change that is based on a stale version has no effect, and snapshots preserve the state (P1, P6).
+func TestFenceRejectsClientWrites(t *testing.T) {
+	r := newImportRig(t)
+	wantOutcomes(t, r.submit(r.enter(ownership.Primary)), ok)
+	write, script := call(t, r.table, "set k v"), newRequest(t, r.table, "eval", "return redis.pcall('set', 'k', 'other').err", "0")
+	write.User, script.User = "app", "app"
+	wantOutcomes(t, r.submit(write), ok)
+	wantOutcomes(t, r.submit(r.enter(ownership.Fenced), r.enter(ownership.Standalone)), ok, moved)
+	for _, reply := range outcomes(r.submit(write, script, transaction(nil, write))) {
+		if !strings.Contains(reply, "READONLY") || !strings.Contains(reply, "old:6379") {
+			t.Errorf("got %q", reply)
+		}
+	}
+	twin := newFSMWithTable(t, r.table)
+	if err := twin.restore(r.snapshot()); err != nil {
+		t.Fatal(err)
+	}
+	if twin.fsm.Digest() != r.fsm.Digest() || *twin.store.Ownership() != *r.store.Ownership() {
+		t.Error("the restored ownership state differs")
+	}
+	r.replay(r.table)
+}
+
+// Import steps that were in flight when replication stopped are rejected, even if it has been
+// started again since. A fenced cluster need not be empty for that (P1).
+func TestStepsOfEarlierImportAreRejected(t *testing.T) {
+	r := newImportRig(t)
+	wantOutcomes(t, r.submit(r.step(1, "set k v")), ok)
+	stale := r.step(2, "set k stale")
+	pipelined := r.request("", command.ImportStep(r.store.Import().Version+2, command.Progress{}, effects("set k stale")...))
+	wantOutcomes(t, r.submit(r.enter(ownership.Fenced), stale), ok, moved)
+	wantOutcomes(t, r.submit(r.step(2, "set k fenced")), moved)
+	wantOutcomes(t, r.submit(r.enter(ownership.Syncing), stale, pipelined), ok, moved, moved)
+	r.replay(r.table)
+}
+
+// A cluster that is restored from the backup of a paired cluster is fenced and has no peer, so it
+// neither serves stale data nor contacts the original's import source (P1).
+func TestRestoredClusterIsFenced(t *testing.T) {
 	r := newImportRig(t)
 	wantOutcomes(t, r.submit(r.step(1, "set k v")), ok)
 	replay := raftfsm.NewReplay(r.table.ByName, quiet(), raftfsm.ReplayOptions{At: r.fsm.Now()})
@@ -238,7 +283,7 @@ func TestRestoredClusterHasNoImport(t *testing.T) {
 	if err := again.restore(encoded.Bytes()); err != nil {
 		t.Fatal(err)
 	}
-	if now := again.store.Import(); now != nil {
-		t.Errorf("the restored cluster has import %+v", *now)
+	if s := again.store.Ownership(); s.Readable() || s.Peer != (ownership.Peer{}) {
+		t.Errorf("the restored cluster has state %+v", s)
 	}
 }

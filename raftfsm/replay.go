@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/ownership"
 )
 
 // Replay reapplies a log, from the start or from a snapshot, for point-in-time recovery. It
@@ -222,6 +223,9 @@ func (r *Replay) WriteCommands(to io.Writer) (keys int64, err error) {
 // Position returns the last entry's index and term, which WriteSnapshot also records.
 func (r *Replay) Position() (index, term uint64) { return r.index, r.term }
 
+// Fenced reports whether a cluster that starts from the result of WriteSnapshot is fenced.
+func (r *Replay) Fenced() bool { return r.state.Ownership() != nil }
+
 // WriteSnapshot writes a snapshot with the selected keys. Users, settings and scripts are taken
 // from the end of the log, or from the target time if withSystem is set.
 func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err error) {
@@ -231,7 +235,10 @@ func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err e
 	if target := r.freeze().system; withSystem {
 		sys.Settings, sys.Shared, sys.Users, sys.Scripts = target.Settings, target.Shared, target.Users, target.Scripts
 	}
-	sys.Import, sys.Fence = nil, nil // the import and fence belong to the original cluster
+	if sys.Ownership != nil {
+		restored, _, _ := ownership.Step(*sys.Ownership, ownership.Restored{}) // never rejected
+		sys.Ownership, sys.Import = &restored, nil
+	}
 	built := store.New(r.fsm.databases())
 	built.LoadSystem(sys)
 	for db := range r.fsm.databases() {

@@ -66,7 +66,7 @@ func (k *pastKey) current() *store.Record {
 
 // changeTracker holds the keys as of the target time and classifies the later commands.
 //
-// What a command did to the store says too little, because deleting a key that the mistake has
+// A command's effect on the store is not enough, because deleting a key that the mistake has
 // already deleted does nothing. The tracker therefore withholds every key that a command may write
 // according to its key specifications or its events, unless a trial run shows that the command is
 // harmless. It needs no knowledge of individual commands.

@@ -250,7 +250,7 @@ func encodeSystem(sys store.System) []byte {
 		dst = appendMember(dst, sys.Members[id])
 	}
 	dst = appendHealth(dst, sys.Health)
-	return codec.AppendBytes(codec.AppendBytes(dst, sys.Import.Encode()), sys.Fence.Encode())
+	return codec.AppendBytes(codec.AppendBytes(dst, sys.Import.Encode()), sys.Ownership.Encode())
 }
 
 func appendDBMeta(dst []byte, db int, s store.DBMeta) []byte {

@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/store/ownership"
 )
 
 // fakeMembers records the secrets it is given. All of its changes return err.
@@ -71,51 +73,30 @@ func TestUnknownChangeIsInDoubt(t *testing.T) {
 	p.wantClosed()
 }
 
-// fakeImporter blocks writes between Start and Abort.
-type fakeImporter struct{ follows bool }
-
-func (f *fakeImporter) checkWrite() error {
-	if f.follows {
-		return resp.ErrImporting
-	}
-	return nil
+// fakeImporter replies with the arguments that it receives.
+type fakeImporter struct {
+	adminapi.Importer
+	adminapi.Peer
 }
 
-func (f *fakeImporter) Start(_ context.Context, from adminapi.ImportSource) (string, error) {
-	f.follows = true
-	return fmt.Sprintf("the source is %+v", from), nil
+func (fakeImporter) Start(_ context.Context, from adminapi.ImportSource, _ adminapi.Options) (string, error) {
+	return "the source is " + from.Addr, nil
 }
 
-func (f *fakeImporter) Status(context.Context) []adminapi.Pair {
+func (fakeImporter) Status(context.Context) []adminapi.Pair {
 	return []adminapi.Pair{{Name: "phase", Value: "following"}}
-}
-
-func (f *fakeImporter) Cutover(_ context.Context, say adminapi.CutoverOptions) error {
-	return fmt.Errorf("not yet %+v", say)
-}
-
-func (f *fakeImporter) Abort(context.Context) (string, error) {
-	f.follows = false
-	return "", nil
 }
 
 // P1: During an import, clients can read, and writes fail with an explanation.
 func TestWritesAreRejectedDuringImport(t *testing.T) {
-	f := &fakeImporter{}
-	p := start(t, withAdmin(t, adminapi.Config{Importer: f}), func(c *respserver.Config) { c.WriteGuard = f.checkWrite }).dial(t)
+	var state atomic.Pointer[ownership.State]
+	admin := adminapi.Config{Importer: fakeImporter{}, Peer: fakeImporter{}}
+	p := start(t, withAdmin(t, admin), func(c *respserver.Config) { c.Ownership = state.Load }).dial(t)
 	p.want("SET k v", "OK")
-	p.want("IMPORT START old:1", "OK, but the source is {Addr:old:1 Name: Scan:false Cluster:false}")
+	p.want("IMPORT START old:1", "OK, but the source is old:1")
+	state.Store(&ownership.State{Phase: ownership.Following, Peer: ownership.Peer{Kind: ownership.Redis, Addr: "old:1"}})
 	p.want("IMPORT STATUS", "[phase following]")
 	p.want("SET k other", "!"+resp.ErrImporting.Error())
 	p.want("GET k", "v")
-	p.want("IMPORT CUTOVER", "!ERR not yet {Stopped:false AcceptLoss:false}")
-	p.want("IMPORT CUTOVER stopped", "!ERR not yet {Stopped:true AcceptLoss:false}")
-	p.want("IMPORT CUTOVER acceptloss", "!ERR not yet {Stopped:false AcceptLoss:true}")
-	p.want("IMPORT CUTOVER now", "!"+resp.ErrSyntax.Error())
-	p.want("IMPORT ABORT", "OK")
-	p.want("SET k other", "OK")
-	p.want("IMPORT START sentinel s:1 shop", "OK, but the source is {Addr:s:1 Name:shop Scan:false Cluster:false}")
-	p.want("IMPORT START old:1 byscan", "OK, but the source is {Addr:old:1 Name: Scan:true Cluster:false}")
-	p.want("IMPORT START cluster n:1", "OK, but the source is {Addr:n:1 Name: Scan:false Cluster:true}")
-	p.want("IMPORT START s:1 shop", "!"+resp.ErrSyntax.Error())
+	p.want("ROLE", "[slave old :1 connected :1]")
 }

@@ -218,7 +218,7 @@ func (c *client) finish() {
 	c.srv.handlePanic(c.id, &c.lc, recover())
 	c.pushes.stop()
 	c.out.Drain(closeTimeout)
-	if (c.disconnect || c.srv.drain.active.Load()) && c.sock.CloseWrite() {
+	if (c.disconnect || c.lc.is(stateLinger) || c.srv.drain.active.Load()) && c.sock.CloseWrite() {
 		c.srv.unregister(c)
 		c.srv.linger(c.sock)
 	}

@@ -13,6 +13,7 @@ type clientInfo struct {
 	last            atomic.Pointer[entry] // most recent command
 	subs            [pubsub.Kinds]atomic.Int32
 	changingMembers atomic.Bool // waiting for a membership change; see WaitDrained
+	managesPeer     atomic.Bool // has sent IMPORT or STANDBY; see survivesFence
 	authorized      atomic.Bool
 	authDelayed     atomic.Bool // waiting out the delay after a failed login
 	readOnly        atomic.Bool // the client sent READONLY, so replicas may serve its reads

@@ -199,7 +199,7 @@ func helloReply(c *client) resp.Value {
 	}
 	if !c.srv.cfg.Sentinel {
 		role := "replica"
-		if c.state.confirmedRole().Master {
+		if r, _, _ := c.state.reportedRole(); r.Master {
 			role = "master"
 		}
 		reply = append(reply, resp.BulkString("role"), resp.BulkString(role))

@@ -100,16 +100,19 @@ var noReplID = strings.Repeat("0", 40)
 // confirmed after the request arrived.
 func (r *infoReport) replication() {
 	s := r.c.srv
-	role := r.c.state.confirmedRole()
+	role, leader, owned := r.c.state.reportedRole()
 	index, history := uint64(0), ""
 	if s.cfg.Replication != nil {
 		index, history = s.cfg.Replication.Index(), s.cfg.Replication.History()
 	}
 	if role.Master {
 		r.line("role", "master")
-		r.replicas()
 	} else {
 		r.master(role, index)
+	}
+	if leader {
+		r.replicas()
+	} else {
 		r.line("connected_slaves", 0)
 	}
 	state := "no-failover"
@@ -125,6 +128,10 @@ func (r *infoReport) replication() {
 	r.line("repl_backlog_size", 0)
 	r.line("repl_backlog_first_byte_offset", 0)
 	r.line("repl_backlog_histlen", 0)
+	if !owned.Writable() { // no node reports role:master, so tools need another way to find it
+		r.line("holdfast_phase", owned.Phase.String())
+		r.line("holdfast_leader", boolToInt(leader))
+	}
 	r.psyncReplicas()
 }
 

@@ -53,6 +53,9 @@ func (p *pause) blocks(writes bool) bool {
 	return p != nil && (p.all || writes) && now() < p.until
 }
 
+// WritesPaused reports whether CLIENT PAUSE is holding back writes.
+func (s *Server) WritesPaused() bool { return s.pause.current.Load().blocks(true) }
+
 func (c *client) mayWrite(e *entry) bool {
 	return e.spec.Do.Route == command.RouteWrite || e.spec.Has(command.FlagMayReplicate) || e.isExec && c.tx != nil && c.tx.hasLogged
 }

@@ -16,7 +16,7 @@ import (
 // role implements ROLE. It reports the master role only after confirming leadership.
 func role(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
-	r := c.state.confirmedRole()
+	r, _, _ := c.state.reportedRole()
 	offset := int64(0)
 	if c.srv.cfg.Replication != nil {
 		offset = int64(c.srv.cfg.Replication.Index())

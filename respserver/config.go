@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/store/ownership"
 )
 
 // Config configures a Server. On the Sentinel port, Submit, Confirm, Data, Roles and the other data
@@ -66,9 +67,12 @@ type Config struct {
 	// Waiters tracks blocked commands such as BLPOP. If it is nil, such commands never block.
 	Waiters *Waiters
 
-	// WriteGuard returns an error if writes must be rejected because another server is the primary.
-	// It is called for every write and must be cheap. It may be nil.
-	WriteGuard func() error
+	// Ownership returns the cluster's ownership state. It is called for every write and must be
+	// cheap. If it is nil, the cluster has no peer.
+	Ownership func() *ownership.State
+	// PeerLinkUp reports whether the master is replicating from the cluster's peer without
+	// problems. It may be nil.
+	PeerLinkUp func() bool
 	// Outage returns the reason why no master is known, or "". The reason is appended to errors
 	// caused by the outage. Outage may be called for every command. It may be nil.
 	Outage func() string

@@ -197,6 +197,9 @@ func (c *client) collectsReplies(s *command.Spec) bool {
 // panics, the connection is closed because its state may be inconsistent.
 func (c *client) callLocal(s *step) resp.Value {
 	c.record.flush() // the command may report statistics, so bring them up to date
+	if s.call.entry.managesPeer {
+		c.info.managesPeer.Store(true)
+	}
 	outer, blockedFor := c.current, c.blockedFor
 	c.current, c.blockedFor = *s, 0
 	started := now()

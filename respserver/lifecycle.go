@@ -15,6 +15,7 @@ const (
 	stateBusy    = 1 << iota // executing a pipeline
 	stateClosing             // close as soon as the connection is not busy
 	stateBlocked             // in a command that may block indefinitely, such as WAIT
+	stateLinger              // call Server.linger before closing
 	stateClosed
 )
 
@@ -93,6 +94,14 @@ func (l *lifecycle) closeGracefully() {
 	if l.bits.Or(stateClosing)&stateBusy == 0 {
 		l.sock.Interrupt()
 	}
+}
+
+// closeLingering is like closeGracefully, but also interrupts a blocked command, and makes sure
+// that unread input does not cause the client to lose its last replies.
+func (l *lifecycle) closeLingering() {
+	l.bits.Or(stateLinger)
+	l.closeGracefully()
+	l.unblock(wakeClosing)
 }
 
 func (l *lifecycle) close() {

@@ -55,8 +55,8 @@ func (l *localState) wait(fn func(ctx context.Context) error) bool {
 
 func (l *localState) checkMemory() error { return l.role.checkMemory(l.srv.cfg.CheckMemory) }
 
-// confirmedRole returns the role to report to the client. The node is reported as master only if
-// leadership is confirmed during the call. Otherwise it is reported as a replica with no master.
+// confirmedRole returns the node's role within its cluster. The node counts as master only if
+// leadership is confirmed during the call. Otherwise it counts as a replica with no master.
 func (l *localState) confirmedRole() Role {
 	if l.srv.cfg.Roles == nil {
 		return Role{}

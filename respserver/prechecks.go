@@ -31,7 +31,7 @@ var prechecks = [...]struct {
 	{checkReplica, func(s *command.Spec) bool {
 		return s.Do.Route == command.RouteWrite || s.Do.Script != nil && s.Do.Route != command.RouteRead
 	}},
-	{checkWriteGuard, (*command.Spec).IsWrite},
+	{checkWritable, (*command.Spec).IsWrite},
 	{checkLevel, func(s *command.Spec) bool { return s.Level != 0 }},
 	{checkMemory, func(s *command.Spec) bool {
 		return s.Has(command.FlagDenyOOM) || !s.Has(command.FlagNoQueue)
@@ -133,11 +133,8 @@ func checkReplica(c *client, e *entry, _ [][]byte) error {
 	return resp.ErrReadOnly
 }
 
-func checkWriteGuard(c *client, _ *entry, _ [][]byte) error {
-	if c.srv.cfg.WriteGuard == nil {
-		return nil
-	}
-	return c.srv.cfg.WriteGuard()
+func checkWritable(c *client, _ *entry, _ [][]byte) error {
+	return command.CheckWritable(c.srv.ownership())
 }
 
 // checkLevel rejects commands that are not supported by the oldest release in the cluster. If such

@@ -17,6 +17,7 @@ type entry struct {
 	isCaching   bool // CLIENT CACHING need not wait for earlier commands
 	isTouch     bool // TOUCH updates access statistics even with NO-TOUCH
 	clusterOnly bool // available only to Redis Cluster clients
+	managesPeer bool // a subcommand of IMPORT or STANDBY
 	index       int  // position in table.sorted and in statShard.calls
 	layout      argLayout
 
@@ -47,6 +48,7 @@ func newTable(specs *command.Table) *table {
 		e := &entry{
 			spec: s, name: name, lookups: lookupKindOf(s), isSelect: name == selectName, isExec: name == execName, isCaching: name == cachingName,
 			isTouch: name == touchName, clusterOnly: s.Group == clusterGroup, index: len(t.sorted), layout: parseLayout(s), prechecks: prechecksFor(s),
+			managesPeer: managesPeer(s),
 		}
 		t.entries[s] = e
 		t.sorted = append(t.sorted, e)

@@ -1,6 +1,7 @@
 package sentinelapi
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,6 +36,15 @@ func Diff(prev, next View) []Message {
 	for i := range next.Nodes {
 		d.node(&next.Nodes[i])
 	}
+	return d.list
+}
+
+// Takeover returns the events for a cluster that was passive and now accepts writes in place of the
+// master at from, which is the zero Addr if there was none. next must have a master.
+func Takeover(from Addr, next View) []Message {
+	d := diff{next: &next}
+	d.switchMaster(&Node{Data: cmp.Or(from, unknown)})
+	d.plain("+switch-master")
 	return d.list
 }
 

@@ -22,6 +22,10 @@ type View struct {
 	Master      string
 	MasterKnown bool
 	MasterGone  int64 // how long MasterKnown has been false
+	// Passive is set while the cluster rejects writes because it is a standby or is fenced. Master
+	// is then "", and no node is listed as a replica, so that clients try the other cluster's
+	// Sentinels.
+	Passive bool
 	// Nodes lists the members in a stable order. It includes the last known master until a new one
 	// is known.
 	Nodes []Node
@@ -142,7 +146,12 @@ func (v *View) address() Addr {
 	return unknown
 }
 
-func (v *View) replicas() []Node { return v.without(v.Master) }
+func (v *View) replicas() []Node {
+	if v.Passive {
+		return nil
+	}
+	return v.without(v.Master)
+}
 
 // others returns all nodes except the local one.
 func (v *View) others() []Node { return v.without(v.Self) }

@@ -95,7 +95,7 @@ func (s *Store) updatePressure() {
 	}
 	pressure, maxMemory := NoPressure, s.sys.Settings.MaxMemory
 	// During an import, eviction is left to the import source.
-	if maxMemory > 0 && *s.total > maxMemory && !s.sys.Import.IsFollowing() {
+	if maxMemory > 0 && *s.total > maxMemory && !s.sys.Ownership.Replicating() {
 		pressure = OutOfMemory
 		if p, evicts := policies[s.sys.Settings.Policy]; evicts &&
 			slices.ContainsFunc(s.dbs, func(d database) bool { return d.keys.evictable(p) > 0 }) {

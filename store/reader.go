@@ -105,7 +105,7 @@ func (r *Reader) handleExpired(e *Entry) *Entry {
 	if r.tx != nil {
 		return r.tx.expire(r.db, e)
 	}
-	if len(r.seen.expired) < maxExpiredPerView && !r.store.sys.Import.IsFollowing() {
+	if len(r.seen.expired) < maxExpiredPerView && !r.store.sys.Ownership.Replicating() {
 		r.seen.expired = append(r.seen.expired, ExpiredKey{DB: r.db, Key: e.key, ExpireTime: e.nextExpiry()})
 	}
 	if e.expired(r.now) {

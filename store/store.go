@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/store/ownership"
 )
 
 // Store holds the databases and the system state. It is safe for concurrent use. View, Update and
@@ -43,12 +44,12 @@ type expiryScan struct {
 
 // published mirrors parts of the state for lock-free readers. It is written under Store.mu.
 type published struct {
-	ops      atomic.Uint64
-	waiters  atomic.Int64
-	unloaded atomic.Bool
-	users    atomic.Pointer[acl.Users]
-	imported atomic.Pointer[Import]
-	fence    atomic.Pointer[Fence]
+	ops       atomic.Uint64
+	waiters   atomic.Int64
+	unloaded  atomic.Bool
+	users     atomic.Pointer[acl.Users]
+	imported  atomic.Pointer[Import]
+	ownership atomic.Pointer[ownership.State]
 }
 
 // viewState is shared by concurrent calls to View.
@@ -171,7 +172,7 @@ const stepsPerCall = 4096
 func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) (expired []ExpiredKey, done bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.sys.Import.IsFollowing() {
+	if s.sys.Ownership.Replicating() {
 		return dst, true // during an import, expiration is left to the import source
 	}
 	s.expiry.turn++

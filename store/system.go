@@ -8,6 +8,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/store/ownership"
 )
 
 // System is the replicated state other than the keys. Its maps are copied on write, so a copy of
@@ -29,10 +30,10 @@ type System struct {
 	// Users is derived from Shared. It is nil if Shared is nil.
 	Users   *acl.Users
 	Scripts *Scripts
-	// Import is the current or most recent import, or nil.
-	Import *Import
-	// Fence blocks client writes while it is active. It is nil if no fence was ever set.
-	Fence *Fence
+	// Ownership decides whether clients may write, and Import is the progress of replication from
+	// the peer. Both are nil if the cluster has never had a peer.
+	Ownership *ownership.State
+	Import    *Import
 }
 
 // Health is the state of a node as recorded by the master.
@@ -135,8 +136,8 @@ func (s *System) digest(seed uint64) uint64 {
 	if s.Import != nil {
 		sum += mix(xxh3.HashStringSeed(s.Import.Encode(), seed))
 	}
-	if s.Fence != nil {
-		sum += mix(xxh3.HashStringSeed("fence"+s.Fence.Encode(), seed))
+	if s.Ownership != nil {
+		sum += mix(xxh3.HashStringSeed("ownership"+s.Ownership.Encode(), seed))
 	}
 	return sum
 }

@@ -84,8 +84,8 @@ func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.U
 // the change was acknowledged. Users is lock-free.
 func (s *Store) Users() *acl.Users { return s.published.users.Load() }
 
-// publishSystem makes the current system state visible to Users, Import, Fence and Ops. The caller
-// must hold the exclusive lock.
+// publishSystem makes the current system state visible to Users, Import, Ownership and Ops. The
+// caller must hold the exclusive lock.
 func (s *Store) publishSystem() {
 	if current := s.sys.Users; s.published.users.Load() != current {
 		s.published.users.Store(current)
@@ -93,8 +93,8 @@ func (s *Store) publishSystem() {
 	if current := s.sys.Import; s.published.imported.Load() != current {
 		s.published.imported.Store(current)
 	}
-	if current := s.sys.Fence; s.published.fence.Load() != current {
-		s.published.fence.Store(current)
+	if current := s.sys.Ownership; s.published.ownership.Load() != current {
+		s.published.ownership.Store(current)
 	}
 	s.published.ops.Store(s.sys.Ops)
 }

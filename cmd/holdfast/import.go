@@ -44,7 +44,8 @@ success, 1 on failure and 2 for invalid arguments.`,
 		Example: `  holdfast import --from-file /var/lib/redis/dump.rdb --server 10.0.0.4:6379
   holdfast import start --from 10.0.0.1:6379 --server 10.0.0.4:6379`,
 	}
-	cmd.AddCommand(p.importStartCommand(), p.importStatusCommand(), p.importCutoverCommand(), p.importAbortCommand())
+	cmd.AddCommand(p.importStartCommand(), p.importStatusCommand(), p.importCutoverCommand(), p.importAbortCommand(),
+		p.importFinishCommand(), p.importRollbackCommand())
 	set := cmd.Flags()
 	set.StringVar(&o.path, "from-file", "", "`PATH` of the RDB file, AOF file or AOF directory")
 	set.BoolVar(&o.replace, "replace", false, "import into a non-empty cluster, overwriting existing keys")

@@ -2,7 +2,6 @@ package main
 
 import (
 	"net"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -22,9 +21,8 @@ func TestLiveImportCommandsGoToMaster(t *testing.T) {
 		return resp.Err(resp.Error("ERR no"))
 	})
 	host, port, _ := net.SplitHostPort(master.Addr().String())
-	n, _ := strconv.ParseInt(port, 10, 64)
 	serveFake(t, replica, func(string) resp.Value {
-		return resp.Array(resp.BulkString("slave"), resp.BulkString(host), resp.Int(n), resp.BulkString("connected"), resp.Int(0))
+		return resp.BulkString("role:slave\r\nmaster_host:" + host + "\r\nmaster_port:" + port + "\r\n")
 	})
 	for _, c := range []struct {
 		args string
@@ -32,14 +30,16 @@ func TestLiveImportCommandsGoToMaster(t *testing.T) {
 		want string
 	}{
 		{"start --from old:1", exitOK, "OK, but look out\n"},
-		{"status", exitOK, "phase:        following\n"},
+		{"status", exitOK, "phase:          following\n"},
 		{"cutover", exitFailed, "holdfast: import cutover: no\n"},
 		{"start --from-sentinel s:1 --name shop", exitFailed, "no"},
 		{"start --from-cluster c:1", exitFailed, "no"},
 		{"start --from old:2 --by-scan", exitFailed, "no"},
 		{"cutover --stopped", exitFailed, "no"},
 		{"cutover --accept-loss", exitFailed, "no"},
-		{"cutover --accept-loss --stopped", exitUsage, "mutually exclusive"},
+		{"start --from old:3 --accept-limits --discard", exitFailed, "no"},
+		{"rollback --to old:4", exitFailed, "no"},
+		{"finish", exitFailed, "no"},
 		{"start --from-sentinel s:1", exitUsage, "--name"},
 		{"start --from old:1 --from-cluster c:1", exitUsage, "--from-cluster"},
 		{"start", exitUsage, "specify one source"},
@@ -57,7 +57,8 @@ func TestLiveImportCommandsGoToMaster(t *testing.T) {
 		}
 	}
 	if got := strings.Join(requests(), ","); got != "IMPORT start old:1,IMPORT status,IMPORT cutover,IMPORT start SENTINEL s:1 shop,IMPORT start CLUSTER c:1,"+
-		"IMPORT start old:2 BYSCAN,IMPORT cutover STOPPED,IMPORT cutover ACCEPTLOSS" {
+		"IMPORT start old:2 BYSCAN,IMPORT cutover STOPPED,IMPORT cutover ACCEPTLOSS,"+
+		"IMPORT start old:3 ACCEPTLIMITS DISCARD,IMPORT rollback old:4,IMPORT finish" {
 		t.Errorf("the master received %s", got)
 	}
 }

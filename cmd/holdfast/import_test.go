@@ -107,6 +107,33 @@ func TestImportRequiresConfirmation(t *testing.T) {
 	}
 }
 
+// The master of a fenced cluster answers ROLE with the address of its peer, which must not receive
+// the commands that are meant for the cluster.
+func TestCommandsAreNotSentToThePeer(t *testing.T) {
+	own, peer := listen(t), listen(t)
+	host, port, _ := strings.Cut(peer.Addr().String(), ":")
+	atPeer := serveFake(t, peer, func(command string) resp.Value { return masterReply(command, "") })
+	atOwn := serveFake(t, own, func(command string) resp.Value {
+		switch command {
+		case "ROLE":
+			return resp.Array(resp.BulkString("slave"), resp.BulkString(host), resp.BulkString(port), resp.BulkString("connect"), resp.Int(0))
+		case "INFO replication":
+			return resp.BulkString("role:slave\r\nmaster_host:" + host + "\r\nmaster_port:" + port + "\r\nholdfast_phase:fenced\r\nholdfast_leader:1\r\n")
+		}
+		return resp.OK
+	})
+	s := server{addr: own.Addr().String()}
+	if _, err := s.doOnMaster(t.Context(), nil, "STANDBY", "STATUS"); err != nil || !slices.Contains(atOwn(), "STANDBY STATUS") {
+		t.Errorf("the cluster's master did not receive the command: %v", err)
+	}
+	if code, out := runImport(t, "--server", s.addr, "--from-file", writeAOF(t, "SET k v")); code != exitFailed || !strings.Contains(out, "its phase is fenced") {
+		t.Errorf("import: exit code %d, %s", code, out)
+	}
+	if got := atPeer(); len(got) > 0 {
+		t.Errorf("the peer received %q", got)
+	}
+}
+
 // After a failover, the import finds the new master and resends the batch that was in doubt.
 func TestImportFollowsTheMaster(t *testing.T) {
 	var moved atomic.Bool
@@ -116,6 +143,8 @@ func TestImportFollowsTheMaster(t *testing.T) {
 		switch {
 		case command == "ROLE" && moved.Load():
 			return resp.Array(resp.BulkString("slave"), resp.BulkString(other[0]), resp.BulkString(other[1]), resp.BulkString("connected"), resp.Int(0))
+		case command == "INFO replication":
+			return resp.BulkString("role:slave\r\nmaster_host:" + other[0] + "\r\nmaster_port:" + other[1] + "\r\n")
 		case strings.HasPrefix(command, "RESTORE b"):
 			moved.Store(true)
 			return resp.Err(resp.ErrReadOnly)

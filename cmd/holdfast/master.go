@@ -46,7 +46,7 @@ func (p program) printReply(reply resp.Value, err error) error {
 		fmt.Fprintln(p.stdout, string(reply.Bytes()))
 	}
 	for i := 0; i+1 < len(list); i += 2 {
-		fmt.Fprintf(p.stdout, "%-13s %s\n", string(list[i].Bytes())+":", list[i+1].Bytes())
+		fmt.Fprintf(p.stdout, "%-15s %s\n", string(list[i].Bytes())+":", list[i+1].Bytes())
 	}
 	return nil
 }
@@ -58,13 +58,13 @@ func (s *server) doOnMaster(ctx context.Context, environ []string, args ...strin
 		return resp.None, err
 	}
 	defer func() { _ = c.Close() }()
-	role, err := c.do(ctx, "ROLE")
+	role, err := c.role(ctx)
 	if err != nil {
 		return resp.None, err
 	}
-	if r := role.Elems(); len(r) > 2 && string(r[0].Bytes()) == "slave" && len(r[1].Bytes()) > 0 {
+	if !role.master && len(role.others) > 0 {
 		master := *s
-		master.addr = net.JoinHostPort(string(r[1].Bytes()), fmt.Sprint(r[2].Int64()))
+		master.addr = role.others[0]
 		other, err := master.dial(ctx, environ)
 		if err != nil {
 			return resp.None, fmt.Errorf("cannot reach the master: %w", err)
@@ -73,4 +73,42 @@ func (s *server) doOnMaster(ctx context.Context, environ []string, args ...strin
 		c = other
 	}
 	return c.do(ctx, args...)
+}
+
+// nodeRole is a node's role within its own cluster.
+type nodeRole struct {
+	master bool
+	phase  string   // the cluster's phase if it rejects writes, otherwise ""
+	others []string // addresses of a master's replicas, or of a replica's master if that is known
+}
+
+// role returns the role of the connected node. The master of a cluster that rejects writes answers
+// ROLE as a replica of the cluster's peer, so only INFO can tell it from a real replica.
+func (c *connection) role(ctx context.Context) (r nodeRole, err error) {
+	reply, err := c.do(ctx, "ROLE")
+	if err != nil {
+		return r, err
+	}
+	if parts := reply.Elems(); len(parts) > 2 && string(parts[0].Bytes()) == "master" {
+		for _, replica := range parts[2].Elems() {
+			if at := replica.Elems(); len(at) >= 2 {
+				r.others = append(r.others, net.JoinHostPort(string(at[0].Bytes()), string(at[1].Bytes())))
+			}
+		}
+		r.master = true
+		return r, nil
+	}
+	if reply, err = c.do(ctx, "INFO", "replication"); err != nil {
+		return r, err
+	}
+	info := map[string]string{}
+	for line := range strings.Lines(string(reply.Bytes())) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
+		info[name] = value
+	}
+	r.master, r.phase = info["role"] == "master" || info["holdfast_leader"] == "1", info["holdfast_phase"]
+	if !r.master && info["master_host"] != "" {
+		r.others = []string{net.JoinHostPort(info["master_host"], info["master_port"])}
+	}
+	return r, nil
 }

@@ -30,7 +30,7 @@ func (o *pitrOptions) flags(timeFlag string) *pflag.FlagSet {
 	set.StringVar(&o.at, timeFlag, "", "target `TIME` on the cluster clock, such as 2026-12-17T20:14:03Z,\nor 'latest' for the end of the log")
 	set.StringArrayVar(&o.target.Match, "match", nil, "select only keys matching the glob `PATTERN` (repeatable)")
 	set.StringArrayVar(&o.target.Undo, "undo", nil,
-		"name `COMMAND[:USER]` as the mistake, such as\nFLUSHALL:admin (repeatable)")
+		"undo the mistaken `COMMAND[:USER]`, such as\nFLUSHALL:admin (repeatable)")
 	set.StringVar(&o.undoUntil, "undo-until", "", "apply --undo only to commands up to this `TIME`")
 	set.BoolVar(&o.target.IncludeWithheld, "include-withheld", false,
 		"also write the keys that other commands changed after\nTIME; this undoes logouts")
@@ -141,7 +141,7 @@ func (p program) restoreCommand() *cobra.Command {
 	offline.Lookup("ignore-later").Usage += " (--dir only)"
 	offline.BoolVar(&o.withSystem, "with-system", false, "also roll back users, settings and scripts (--dir only)")
 	online.BoolVar(&o.allowGap, "allow-gap", false,
-		"proceed if the cluster's log does not continue SOURCE;\nlogouts in the gap are undone (--server only)")
+		"allow a gap between SOURCE and the cluster log;\nlogouts in the gap are undone (--server only)")
 	online.StringVar(&o.keyFile, "encryption-key-file", "", "decrypt the data directory with the key in `FILE`")
 	o.server.addFlags(online)
 	online.Lookup("server").DefValue = "" // --server selects the mode, so do not show a default

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,27 +19,33 @@ func (p program) standbyCommand() *cobra.Command {
 		Use:   "standby",
 		Short: "Set up, monitor or promote a standby cluster",
 		Long: `Replicate a primary cluster to a standby cluster, usually in another data center,
-and fail over to the standby. Point --server at the standby, except with "fence"
-and "unfence", where it selects the cluster to fence or unfence.`,
+and fail over to the standby. Each command acts on the cluster that --server names.`,
 		Example: `  holdfast standby start --from 10.0.0.1:6379 --server 10.1.0.1:6379
   holdfast standby promote --server 10.1.0.1:6379`,
 	}, p.standbyStartCommand(), p.sendToMaster(&cobra.Command{
 		Use:     "status",
 		Short:   "Show the replication state and lag",
-		Long:    "Show which cluster the standby replicates from and how far it is behind.",
+		Long:    "Show the cluster's phase, its peer, the replication lag, preflight findings and the next step.",
 		Example: "  holdfast standby status --server 10.1.0.1:6379",
 	}, fixedRequest("STANDBY", "STATUS")), p.standbyPromoteCommand(), p.sendToMaster(&cobra.Command{
 		Use:   "stop",
 		Short: "Stop replicating from the primary",
-		Long: `Stop replication. The standby keeps its keys and rejects writes until you run
-"holdfast standby unfence".`,
+		Long: `Stop replication. The standby keeps its keys and its peer, and is fenced. It can be
+started again, or promoted if the primary is lost.`,
 		Example: "  holdfast standby stop --server 10.1.0.1:6379",
-	}, fixedRequest("STANDBY", "STOP")), p.standbyFenceCommand(), p.sendToMaster(&cobra.Command{
-		Use:     "unfence",
-		Short:   "Allow a fenced cluster to accept writes again",
-		Long:    "Allow a fenced cluster or a stopped standby to accept writes as an independent cluster.",
-		Example: "  holdfast standby unfence --server 10.0.0.1:6379",
-	}, fixedRequest("STANDBY", "UNFENCE")))
+	}, fixedRequest("STANDBY", "STOP")), p.sendToMaster(&cobra.Command{
+		Use:   "dissolve",
+		Short: "Forget the other cluster of the pair",
+		Long: `Forget the other cluster, for example because it is lost. A primary keeps accepting
+writes and can be paired with a new standby. A fenced cluster stays fenced.`,
+		Example: "  holdfast standby dissolve --server 10.0.0.1:6379",
+	}, fixedRequest("STANDBY", "DISSOLVE")), p.sendToMaster(&cobra.Command{
+		Use:   "fence",
+		Short: "Stop a cluster from serving clients",
+		Long: `Make a cluster reject reads and writes. Use it on the old primary before a forced
+promotion, if you can reach the old primary but the standby cannot.`,
+		Example: "  holdfast standby fence --server 10.0.0.1:6379",
+	}, fixedRequest("STANDBY", "FENCE")), p.standbyUnfenceCommand())
 }
 
 func (p program) standbyStartCommand() *cobra.Command {
@@ -56,7 +61,7 @@ requirepass if masterauth is not set.
 
 --discard is required if this cluster may have keys that the primary lacks. That can
 happen if this cluster used to be the primary and its standby was promoted while it
-was unreachable, or if it previously replicated from a different cluster.`,
+was unreachable, or if one of the two clusters was restored from a backup.`,
 		Example: "  holdfast standby start --from 10.0.0.1:6379,10.0.0.2:6379 --server 10.1.0.1:6379",
 	}
 	cmd.Flags().StringVar(&from, "from", "", "the primary's data or Sentinel addresses, as `HOST:PORT,...`")
@@ -69,40 +74,31 @@ was unreachable, or if it previously replicated from a different cluster.`,
 	})
 }
 
-func (p program) standbyFenceCommand() *cobra.Command {
-	var to, cluster, since string
+func (p program) standbyUnfenceCommand() *cobra.Command {
+	var acceptLoss bool
 	cmd := &cobra.Command{
-		Use:   "fence --to HOST:PORT,...",
-		Short: "Stop a cluster from accepting writes after a failover",
-		Long: `Make a cluster reject writes because another cluster (the active one) has taken over.
-A promoted standby fences the old primary automatically as soon as it can reach it.
-The fenced cluster's error replies direct clients to the --to addresses.
-
-Pass both --cluster and --since so that the fenced cluster can be promoted if the
-active cluster is lost.`,
-		Example: "  holdfast standby fence --server 10.0.0.1:6379 --to 10.1.0.1:6379,10.1.0.2:6379",
+		Use:   "unfence",
+		Short: "Let a fenced cluster serve clients again",
+		Long: `Undo "holdfast standby fence", or release a fenced cluster that has no peer, such as one
+that was restored from a backup. Releasing a cluster requires --accept-loss, because
+another cluster or Redis may have newer data. If the cluster still has a peer that is
+lost, use "holdfast standby promote" instead.`,
+		Example: "  holdfast standby unfence --accept-loss --server 10.0.0.1:6379",
 	}
-	set := cmd.Flags()
-	set.StringVar(&to, "to", "", "addresses of the active cluster's nodes (data port), as `HOST:PORT,...`")
-	set.StringVar(&cluster, "cluster", "", "the active cluster's `ID`, as shown by \"standby status\"")
-	set.StringVar(&since, "since", "", "`TIME` after which this cluster may be missing the active cluster's writes")
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "serve this cluster's data even though it may be stale")
 	return p.sendToMaster(cmd, func() ([]string, error) {
-		if to == "" {
-			return nil, usagef("--to is required")
-		}
-		request := appendIf([]string{"STANDBY", "FENCE", to}, cluster != "", "CLUSTER", cluster)
-		return appendIf(append(request, "FORKED"), since != "", "SINCE", since), nil
+		return appendIf([]string{"STANDBY", "UNFENCE"}, acceptLoss, "ACCEPTLOSS"), nil
 	})
 }
 
 type promoteOptions struct {
 	server
-	early   bool
-	maxLoss int64 // seconds of writes that may be lost; negative to prompt the operator
+	ignorePreflight bool
+	maxLoss         int64 // seconds of writes that may be lost; negative to prompt the operator
 }
 
 func (o *promoteOptions) request(args ...string) []string {
-	return appendIf(append([]string{"STANDBY", "PROMOTE"}, args...), o.early, "EARLY")
+	return appendIf(append([]string{"STANDBY", "PROMOTE"}, args...), o.ignorePreflight, "IGNOREPREFLIGHT")
 }
 
 func (p program) standbyPromoteCommand() *cobra.Command {
@@ -114,13 +110,13 @@ func (p program) standbyPromoteCommand() *cobra.Command {
 primary is unreachable, show how many seconds of writes may be lost and prompt for
 confirmation. This command can also promote a fenced cluster if the active cluster is lost.
 
-If the standby's clocks are ahead of the primary's, sessions would expire early, so
-the promotion is refused unless you pass --early.`,
+The promotion is refused while the preflight check reports problems, such as missing
+users or clock skew. If the primary is unreachable, the last recorded result applies.`,
 		Example: `  holdfast standby promote --server 10.1.0.1:6379
   holdfast standby promote --server 10.1.0.1:6379 --accept-loss 30`,
 	}
 	cmd.Flags().Int64Var(&o.maxLoss, "accept-loss", -1, "accept losing up to `SECONDS` of writes; -1 prompts")
-	cmd.Flags().BoolVar(&o.early, "early", false, "promote even if sessions would expire early")
+	cmd.Flags().BoolVar(&o.ignorePreflight, "ignore-preflight", false, ignorePreflightUsage)
 	return o.attach(cmd, func(ctx context.Context) error {
 		reply, err := o.doOnMaster(ctx, p.environ, o.request()...)
 		if replyErr, ok := errors.AsType[resp.Error](err); ok && strings.HasPrefix(string(replyErr), noSource) {
@@ -149,23 +145,23 @@ func (p program) forcePromote(ctx context.Context, o *promoteOptions, replyErr r
 	if _, bad := time.Parse(time.RFC3339, since); bad != nil || err != nil {
 		return resp.None, replyErr
 	}
-	reason, _, _ := strings.Cut(strings.TrimPrefix(string(replyErr), noSource), " Everything ")
+	reason, _, _ := strings.Cut(strings.TrimPrefix(string(replyErr), noSource), ", and writes made ")
 	if o.maxLoss < 0 {
-		fmt.Fprintf(p.stdout, `Cannot fence the primary cluster: %s
+		fmt.Fprintf(p.stdout, `Cannot promote without risking data loss: %s.
 
 This cluster has every write that the primary acknowledged up to %s.
 UP TO %d SECONDS OF WRITES MAY BE MISSING: any that the primary accepted after that time.
 
 If the primary is still running, it keeps accepting writes until this cluster can reach and fence it.
 If you can reach the primary now, stop its nodes or fence it first:
-  holdfast standby fence --server %s --to %s --cluster %s --since %s
+  holdfast standby fence --server %s
 
-Type "yes" to promote this cluster anyway: `, reason, since, missing, cmp.Or(at["follows"], strings.Fields(at["sessions-at"] + " HOST:PORT")[0]), at["this-cluster"], at["cluster"], cmp.Or(at["fence-since"], since))
+Type "yes" to promote this cluster anyway: `, reason, since, missing, at["peer"])
 		if line, _ := bufio.NewReader(p.stdin).ReadString('\n'); strings.TrimSpace(line) != "yes" {
 			return resp.None, errors.New("promotion canceled; nothing was changed")
 		}
 	} else if missing > o.maxLoss {
-		return resp.None, fmt.Errorf("standby not promoted: %d seconds of writes may be missing, more than --accept-loss allows. %s", missing, reason)
+		return resp.None, fmt.Errorf("standby not promoted: %d seconds of writes may be missing, more than --accept-loss allows: %s", missing, reason)
 	}
 	return o.doOnMaster(ctx, p.environ, o.request("SINCE", since)...)
 }

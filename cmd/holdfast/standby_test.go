@@ -17,15 +17,15 @@ func TestPromoteConfirmsDataLoss(t *testing.T) {
 		case "ROLE":
 			return resp.Array(resp.BulkString("master"), resp.Int(0), resp.Array())
 		case "STANDBY PROMOTE":
-			return resp.Err(resp.Error("NOSOURCE No master answers: x. Everything that it had"))
+			return resp.Err(resp.Error("NOSOURCE the peer is unreachable, and writes made in the last 12 s may be missing here"))
 		case "STANDBY STATUS":
-			return resp.Array(resp.BulkString("follows"), resp.BulkString("a:1"), resp.BulkString("complete-until"),
-				resp.BulkString("2026-12-24T02:00:00.250Z"), resp.BulkString("seconds-behind"), resp.BulkString("12"), resp.BulkString("fence-since"), resp.BulkString("2026-12-24T01:00:00.250Z"))
-		case "STANDBY PROMOTE EARLY":
-			return resp.Err(resp.Error("NOSOURCE No master answers: x. Everything that it had"))
-		case "STANDBY PROMOTE SINCE 2026-12-24T02:00:00.250Z EARLY":
+			return resp.Array(resp.BulkString("peer"), resp.BulkString("a:1"), resp.BulkString("complete-until"),
+				resp.BulkString("2026-12-24T02:00:00.250Z"), resp.BulkString("seconds-behind"), resp.BulkString("12"))
+		case "STANDBY PROMOTE IGNOREPREFLIGHT":
+			return resp.Err(resp.Error("NOSOURCE the peer is unreachable, and writes made in the last 12 s may be missing here"))
+		case "STANDBY PROMOTE SINCE 2026-12-24T02:00:00.250Z IGNOREPREFLIGHT":
 			return resp.OK
-		case "STANDBY PROMOTE SINCE 2026-12-24T02:00:00.250Z", "STANDBY START a:1,b:2 DISCARD":
+		case "STANDBY PROMOTE SINCE 2026-12-24T02:00:00.250Z", "STANDBY START a:1,b:2 DISCARD", "STANDBY UNFENCE ACCEPTLOSS":
 			return resp.OK
 		}
 		return resp.Err(resp.Error("ERR no"))
@@ -36,16 +36,16 @@ func TestPromoteConfirmsDataLoss(t *testing.T) {
 		want        string
 	}{
 		{"promote", "yes\n", exitOK, "UP TO 12 SECONDS"},
-		{"promote --early", "yes\n", exitOK, "--since 2026-12-24T01:00:00.250Z\n"},
+		{"promote --ignore-preflight", "yes\n", exitOK, "standby fence --server a:1\n"},
 		{"promote", "y\n", exitFailed, "nothing was changed"},
 		{"promote", "", exitFailed, "nothing was changed"},
 		{"promote --accept-loss 12", "", exitOK, "OK\n"},
-		{"promote --accept-loss 11", "", exitFailed, "12 seconds of writes may be missing, more than --accept-loss allows. No master answers: x."},
-		{"status", "", exitOK, "follows:"},
+		{"promote --accept-loss 11", "", exitFailed, "12 seconds of writes may be missing, more than --accept-loss allows: the peer is unreachable\n"},
+		{"status", "", exitOK, "peer:"},
 		{"start --from a:1,b:2 --discard", "", exitOK, "OK\n"},
 		{"stop", "", exitFailed, "no"},
 		{"start", "", exitUsage, "--from is required"},
-		{"fence", "", exitUsage, "--to is required"},
+		{"unfence --accept-loss", "", exitOK, "OK\n"},
 		{"rise", "", exitUsage, "expected a subcommand"},
 		{"stop now", "", exitUsage, "takes no arguments"},
 		{"promote --help", "", exitOK, "holdfast standby promote"},

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strconv"
 	"time"
@@ -67,34 +66,20 @@ func (w *writer) try(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
-	role, err := conn.do(ctx, "ROLE")
-	if parts := role.Elems(); err == nil && len(parts) >= 3 {
-		if string(parts[0].Bytes()) == "master" {
-			for _, replica := range parts[2].Elems() {
-				w.addNode(replica.Elems())
-			}
-			w.conn = conn
-			return nil
+	role, err := conn.role(ctx)
+	for _, other := range role.others {
+		if !slices.Contains(w.known, other) {
+			w.known = append(w.known, other)
 		}
-		w.addNode(parts[1:])
+	}
+	switch {
+	case role.phase != "":
+		err = fmt.Errorf(`the cluster rejects writes because its phase is %s; run "holdfast status" for details`, role.phase)
+	case role.master:
+		w.conn = conn
+		return nil
 	}
 	return errors.Join(cmp.Or(err, errNoMaster), conn.Close())
-}
-
-// addNode records a node address from a ROLE reply. The first two elements of parts are the host
-// and port.
-func (w *writer) addNode(parts []resp.Value) {
-	if len(parts) < 2 {
-		return
-	}
-	port := string(parts[1].Bytes())
-	if parts[1].Kind() == resp.KindInt {
-		port = strconv.FormatInt(parts[1].Int64(), 10)
-	}
-	addr := net.JoinHostPort(string(parts[0].Bytes()), port)
-	if !slices.Contains(w.known, addr) {
-		w.known = append(w.known, addr)
-	}
 }
 
 // write sends the records to the master. After a retryable error it starts over, which is safe

@@ -53,7 +53,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The standby is more than a minute behind. Those writes will be lost if the primary cluster fails.
-          runbook: docs/runbook.md#the-other-data-centre
+          runbook: docs/runbook.md#standby-clusters
+      - alert: HoldfastFenced
+        expr: max by (job) (holdfast_fenced) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster is fenced and rejects reads and writes. Run holdfast status for the next step.
+          runbook: docs/runbook.md#standby-clusters
+      - alert: HoldfastPeerProblem
+        expr: max by (job) (holdfast_peer_problem) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: An import or a standby pair needs attention. Run holdfast status for the cause.
+          runbook: docs/runbook.md#standby-clusters
+      - alert: HoldfastPreflightFails
+        expr: max by (job) (holdfast_preflight_findings) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The preflight check blocks a cutover or promotion. Run holdfast status for the findings.
+          runbook: docs/runbook.md#standby-clusters
 
       # Disks
       - alert: HoldfastWritesRefused

@@ -67,6 +67,7 @@ tests:
       - {series: 'redis_instance_info{job="holdfast", instance="b", holdfast_version="1.1"}', values: '1x60 stale'}
       - {series: 'redis_instance_info{job="holdfast", instance="b", holdfast_version="1.2"}', values: '_x60 1x60'}
       # The primary cluster of this standby holds an election.
+      - {series: 'holdfast_peer_problem{job="holdfast", instance="b"}', values: '0x60 1 0x60'}
       - {series: 'holdfast_standby_behind_seconds{job="holdfast", instance="b"}', values: '-1x10 1x50 70 1x60'}
     alert_rule_test:
       - {eval_time: 62m, alertname: HoldfastNoMaster, exp_alerts: []}
@@ -81,6 +82,12 @@ tests:
       - {eval_time: 2h, alertname: HoldfastMasterChanges, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastStandbyBehind, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastStandbyBehind, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastFenced, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastFenced, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastPeerProblem, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastPeerProblem, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastPreflightFails, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastPreflightFails, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastWritesRefused, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastWritesRefused, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastDiskLow, exp_alerts: []}
@@ -243,7 +250,49 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "The standby is more than a minute behind. Those writes will be lost if the primary cluster fails."
-              runbook: docs/runbook.md#the-other-data-centre
+              runbook: docs/runbook.md#standby-clusters
+
+  - name: A cluster stays fenced.
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_fenced{job="holdfast", instance="a"}', values: '0 1x15'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: HoldfastFenced, exp_alerts: []}
+      - eval_time: 7m
+        alertname: HoldfastFenced
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: "The cluster is fenced and rejects reads and writes. Run holdfast status for the next step."
+              runbook: docs/runbook.md#standby-clusters
+
+  - name: A standby cannot log in to its primary cluster.
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_peer_problem{job="holdfast", instance="a"}', values: '0 1x15'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: HoldfastPeerProblem, exp_alerts: []}
+      - eval_time: 4m
+        alertname: HoldfastPeerProblem
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: "An import or a standby pair needs attention. Run holdfast status for the cause."
+              runbook: docs/runbook.md#standby-clusters
+
+  - name: A standby lacks a user that its primary cluster has.
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_preflight_findings{job="holdfast", instance="a"}', values: '0 1x15'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: HoldfastPreflightFails, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HoldfastPreflightFails
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: "The preflight check blocks a cutover or promotion. Run holdfast status for the findings."
+              runbook: docs/runbook.md#standby-clusters
 
   - name: The master rejects writes.
     interval: 1m

@@ -119,6 +119,9 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 		// it will have its own after a restart.
 		r.Spend(max(r.Used()-used-(r.Work()-before), 0))
 	case do.Read != nil:
+		if err := c.checkReadable(r.Ownership()); err != nil {
+			return resp.Err(err)
+		}
 		reply = do.Read(r, c.Args)
 	default:
 		reply = do.InScript(r, c.Args)
@@ -149,6 +152,9 @@ func (c *Call) ReadFrozen(f *store.Frozen, o Observer) (reply resp.Value) {
 	if err := c.permit(f.User(c.User), f.System().Users != nil, new(store.Meter)); err != nil {
 		return resp.Err(err)
 	}
+	if err := c.checkReadable(f.System().Ownership); err != nil {
+		return resp.Err(err)
+	}
 	return c.Spec.Do.Frozen(f, c.DB, c.Args)
 }
 
@@ -172,7 +178,7 @@ func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 		return resp.Err(err)
 	}
 	if c.User != "" && c.Spec.IsWrite() {
-		if err := CheckWritable(tx.Import(), tx.Fence()); err != nil {
+		if err := CheckWritable(tx.Ownership()); err != nil {
 			return resp.Err(err)
 		}
 	}

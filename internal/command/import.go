@@ -1,9 +1,7 @@
 package command
 
 import (
-	"cmp"
 	"strconv"
-	"strings"
 
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -25,13 +23,13 @@ type Progress struct {
 }
 
 const (
-	importStepName = "importstep"
-	importSetName  = "importset"
+	importStepName   = "importstep"
+	importUpdateName = "importupdate"
 )
 
-// importSpecs returns the internal operations for imports and fences. An import operation
-// atomically applies its effects and updates the import record. The operation's first argument is
-// the expected version of the record (store.Import.Version).
+// importSpecs returns the internal operations for imports and standby clusters. Each one atomically
+// applies its effects and updates a record. Its first argument is the expected version of that
+// record.
 func importSpecs() []*Spec {
 	spec := func(name string, arity int, summary, syntax string, run func(sc *ScriptContext, args [][]byte) resp.Value) *Spec {
 		return &Spec{
@@ -42,9 +40,10 @@ func importSpecs() []*Spec {
 	}
 	return []*Spec{
 		spec(importStepName, -6, "Applies commands from the import source and records the import's progress.",
-			"change offset db keys complete [db count arg [arg ...] ...]", importStep),
-		spec(importSetName, -3, "Replaces the stored state of the import.", "change record [db count arg [arg ...] ...]", importSet),
-		spec(fenceSetName, 3, "Sets or lifts the fence that blocks client writes.", "number record", fenceSet),
+			"version offset db keys complete [db count arg [arg ...] ...]", importStep),
+		spec(importUpdateName, -3, "Replaces the import record.", "version record [db count arg [arg ...] ...]", importUpdate),
+		spec(ownershipSetName, -4, "Replaces the ownership record, which decides whether clients may write.",
+			"version record import [db count arg [arg ...] ...]", ownershipSet),
 	}
 }
 
@@ -55,10 +54,10 @@ func ImportStep(version uint64, p Progress, effects ...Effect) [][]byte {
 	return appendEffects(args, effects)
 }
 
-// ImportSet returns the arguments for the operation that applies effects and replaces the import
-// record. next.Version is ignored. If next is nil, the import is cleared.
-func ImportSet(version uint64, next *store.Import, effects ...Effect) [][]byte {
-	args := [][]byte{[]byte(importSetName), strconv.AppendUint(nil, version, 10), []byte(next.Encode())}
+// ImportUpdate returns the arguments for the operation that applies effects and replaces the import
+// record. next.Version is ignored.
+func ImportUpdate(version uint64, next *store.Import, effects ...Effect) [][]byte {
+	args := [][]byte{[]byte(importUpdateName), strconv.AppendUint(nil, version, 10), []byte(next.Encode())}
 	return appendEffects(args, effects)
 }
 
@@ -81,7 +80,7 @@ func importStep(sc *ScriptContext, args [][]byte) resp.Value {
 		}
 		p[i] = n
 	}
-	if !current.IsFollowing() || !isCurrentVersion(args[1], current) {
+	if !sc.isCurrentImport(args[1]) {
 		return resp.Err(resp.ErrImportChanged)
 	}
 	if err := sc.applyEffects(args[6:]); err != nil {
@@ -94,57 +93,26 @@ func importStep(sc *ScriptContext, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-func importSet(sc *ScriptContext, args [][]byte) resp.Value {
-	current := sc.r.Import()
+func importUpdate(sc *ScriptContext, args [][]byte) resp.Value {
 	next, err := store.ParseImport(string(args[2]))
-	if err != nil {
-		return resp.Err(err)
+	if err != nil || next == nil {
+		return resp.Err(resp.ErrSyntax)
 	}
-	if !isCurrentVersion(args[1], current) {
+	if !sc.isCurrentImport(args[1]) {
 		return resp.Err(resp.ErrImportChanged)
-	}
-	// If this cluster is fenced, its sessions have moved away and its keys are stale.
-	fenced := sc.r.Fence().IsActive()
-	if !current.IsFollowing() && next.IsFollowing() && !fenced && sc.hasData() {
-		return resp.Err(resp.ErrImportNotEmpty)
 	}
 	if err := sc.applyEffects(args[3:]); err != nil {
 		return resp.Err(err)
 	}
-	switch {
-	case fenced && (next.IsFollowing() || next.Reclaims(sc.r.Fence())):
-		sc.setFence(&store.Fence{})
-	case current.IsStandby() && current.IsFollowing() && (next == nil || next.Phase == store.ImportAborted):
-		// The standby is about to stop following its source, so its keys will become stale. Fence
-		// the cluster so that any application still writing to it gets errors instead of losing
-		// data.
-		sc.setFence(&store.Fence{Addrs: cmp.Or(strings.Join(current.Sentinel, " "), current.Source), Cluster: current.Cluster, Mark: current.Standby.Mark, CompleteUntil: current.CompleteUntil, ClockSkew: current.Standby.ClockSkew, Moves: current.Standby.Moves})
-	}
-	switch {
-	case next == nil:
-	// Start at a high version so that an earlier import's pending steps cannot match.
-	case current == nil:
-		next.Version = sc.r.System().Ops
-	default:
-		next.Version = current.Version + 1
-	}
+	next.Version = sc.r.Import().Version + 1
 	sc.tx.SetImport(next)
 	return resp.OK
 }
 
-func isCurrentVersion(arg []byte, current *store.Import) bool {
-	version, err := strconv.ParseUint(string(arg), 10, 64)
-	return err == nil && (current == nil && version == 0 || current != nil && version == current.Version)
-}
-
-// hasData reports whether the store has any keys or function libraries.
-func (sc *ScriptContext) hasData() bool {
-	for db := range sc.r.Databases() {
-		if sc.r.Select(db); sc.r.Len() > 0 {
-			return true
-		}
-	}
-	return sc.r.Scripts().Len(store.ScriptLibrary) > 0
+// isCurrentImport reports whether the cluster is replicating and its import record has the given
+// version.
+func (sc *ScriptContext) isCurrentImport(version []byte) bool {
+	return sc.r.Ownership().Replicating() && string(version) == strconv.FormatUint(sc.r.Import().Version, 10)
 }
 
 // effectsWork is the work limit for all effects of one operation. An effect that exceeds the limit

@@ -231,7 +231,7 @@ func (m *member) info() map[string]string {
 func (m *member) waitRole(want string) {
 	m.tb.Helper()
 	testkit.Eventually(m.tb, soon, m.cfg.NodeID+" is "+want, func() error {
-		role, err := testkit.Role(m.data())
+		role, err := testkit.RoleInCluster(m.data())
 		return errors.Join(err, testkit.Check(role == want, "got %s", role))
 	})
 }
@@ -243,7 +243,7 @@ func waitMaster(tb testing.TB, all ...*member) *member {
 	var master *member
 	testkit.Eventually(tb, soon, "a master", func() error {
 		for _, m := range all {
-			if role, err := testkit.Role(m.data()); err == nil && role == "master" {
+			if role, err := testkit.RoleInCluster(m.data()); err == nil && role == "master" {
 				master = m
 				return checkSentinels(master, all)
 			}
@@ -253,8 +253,12 @@ func waitMaster(tb testing.TB, all ...*member) *member {
 	return master
 }
 
-// checkSentinels returns an error unless every Sentinel port reports the given master.
+// checkSentinels returns an error unless every Sentinel port reports the given master. The Sentinel
+// ports of a cluster that rejects writes report no master, so they are not checked.
 func checkSentinels(master *member, all []*member) error {
+	if !master.node.state.Ownership().Writable() {
+		return nil
+	}
 	for _, m := range all {
 		if addr, err := testkit.QuerySentinel(m.sentinel()); err != nil || addr != master.data() {
 			return fmt.Errorf("%s reports %q, %w", m.cfg.NodeID, addr, err)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/store"
@@ -11,7 +12,8 @@ func (n *Node) newImporter(table *command.Table) *importer.Importer {
 	return importer.New(importer.Config{
 		Store: n.state, Table: table, Settings: n.settings, Memory: n.memory,
 		Cluster: importerHost{n}, Log: importerHost{n}, Server: n.importSource,
-		System: n.members.System, Clock: n.clock, Logger: n.log,
+		Streams: func() []psyncserver.Status { return n.upstream.Status() },
+		System:  n.members.System, Clock: n.clock, Logger: n.log,
 	})
 }
 
@@ -36,8 +38,8 @@ func (h importerHost) Now() int64                          { return h.n.fsm.Now(
 func (h importerHost) View(db int, fn func(*store.Reader)) { h.n.fsm.View(db, fn) }
 func (h importerHost) History() string                     { return h.n.replication.History() }
 
-func (h importerHost) Self() (store.Member, bool) {
+func (h importerHost) Master() (store.Member, bool) {
 	v := h.n.raft.View()
-	self, ok := h.n.members.Lookup(&v, v.Self)
-	return self.Member, ok
+	master, ok := h.n.members.Lookup(&v, v.Leader)
+	return master.Member, ok && v.Leader != ""
 }

@@ -213,7 +213,7 @@ func (n *Node) servedListeners() []listener {
 
 func (n *Node) httpConfig() adminhttp.Config {
 	return adminhttp.Config{
-		Metrics: n.status.Registry(), Status: n.status.Page, TLS: n.metricsTLS(), Ready: n.status.Ready, Leader: n.status.VerifyMaster, Log: n.log,
+		Metrics: n.status.Registry(), Status: n.status.Page, TLS: n.metricsTLS(), Ready: n.status.Readable, Leader: n.status.VerifyMaster, Log: n.log,
 	}
 }
 

@@ -39,6 +39,7 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/ownership"
 )
 
 // Node holds all components of a running node. It is not used outside this package.
@@ -71,6 +72,7 @@ type Node struct {
 
 	// The replicated state, and the components that modify or observe it.
 	state       *store.Store
+	ownership   *ownership.State // the last state seen by followOwnership
 	fsm         *raftfsm.FSM
 	proposer    *raftfsm.Proposer
 	raft        *cluster.Node
@@ -304,10 +306,9 @@ func (n *Node) run(ctx context.Context) error {
 	inner.start("users", n.users.Run)
 	inner.start("scripts", n.precompileScripts)
 	inner.start("imports", n.importer.Run)
-	inner.start("fences", n.importer.ReconcileFences)
 	inner.start("backups", n.backups.Run)
 	inner.start("advertiser", n.advertiser.Run)
-	inner.start("events", func(ctx context.Context) error { return n.events.Run(ctx, n.discovery.StableView) })
+	inner.start("events", func(ctx context.Context) error { return n.events.Run(ctx, n.discovery) })
 	inner.start("status", n.status.Run)
 	inner.start("wall clocks", func(ctx context.Context) error { return n.wallClocks.Run(ctx, n.roles.IsMaster) })
 	inner.start("audit", n.digests.Run)

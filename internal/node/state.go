@@ -222,6 +222,7 @@ func (n *Node) Applied(u raftfsm.Update) {
 		n.closeTracking() // disconnect the clients that connected during the restore
 		wake.Notify(n.restored)
 	}
+	n.followOwnership()
 	if !u.SystemChanged {
 		return
 	}
@@ -232,6 +233,20 @@ func (n *Node) Applied(u raftfsm.Update) {
 	adoptSettings(n.settings, sys.Settings)
 	n.followScriptLimits(before, n.settings.Config())
 	n.events.Applied(&u, &sys)
+	n.roles.Notify()
+}
+
+// followOwnership reacts to a change of the ownership state. It runs on the state machine's
+// goroutine, so it sees every change and never disconnects a client that connected much later.
+func (n *Node) followOwnership() {
+	prev, cur := n.ownership, n.state.Ownership()
+	if prev == cur {
+		return
+	}
+	n.ownership = cur
+	if n.data != nil { // nil during startup
+		n.data.OwnershipChanged(prev, cur)
+	}
 	n.roles.Notify()
 }
 

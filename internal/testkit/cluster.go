@@ -217,11 +217,11 @@ func (c *Cluster) Sentinels() []string {
 
 var errNoMaster = errors.New("no node reports the master role")
 
-// FindMaster returns the index of the node whose ROLE is master. It may be called from any
-// goroutine.
+// FindMaster returns the index of the cluster's master, even if the cluster rejects writes. It may
+// be called from any goroutine.
 func (c *Cluster) FindMaster() (int, error) {
 	for i, n := range c.Nodes {
-		if role, err := Role(n.Addr()); err == nil && role == "master" {
+		if role, err := RoleInCluster(n.Addr()); err == nil && role == "master" {
 			return i, nil
 		}
 	}
@@ -243,6 +243,20 @@ func Role(addr string) (string, error) {
 		return "", fmt.Errorf("unexpected ROLE reply %v", r)
 	}
 	return string(r.Elems[0].Text), nil
+}
+
+// RoleInCluster is like Role, but also returns "master" for the master of a standby or fenced
+// cluster, which reports itself as a replica.
+func RoleInCluster(addr string) (string, error) {
+	role, err := Role(addr)
+	if role != "slave" {
+		return role, err
+	}
+	info, err := fetchInfo(addr)
+	if info["holdfast_leader"] == "1" {
+		role = "master"
+	}
+	return role, err
 }
 
 // WaitMaster waits for a master and returns its index.
@@ -285,17 +299,22 @@ func (c *Cluster) checkHealthy(i, master int) error {
 	}
 	want := map[string]string{"loading": "0", "role": "slave", "master_link_status": "up"}
 	replicas := strconv.Itoa(len(c.Nodes) - 1)
+	sentinel := map[string]string{
+		"port": strconv.Itoa(c.Nodes[master].Port), "flags": "master", "num-slaves": replicas, "num-other-sentinels": replicas,
+	}
+	isMaster, value := "role", "master"
+	if info["holdfast_phase"] != "" { // the cluster rejects writes, so it advertises no master
+		isMaster, value, sentinel = "holdfast_leader", "1", map[string]string{"num-other-sentinels": replicas}
+	}
 	if i == master {
-		want = map[string]string{"loading": "0", "role": "master", "connected_slaves": replicas}
+		want = map[string]string{"loading": "0", isMaster: value, "connected_slaves": replicas}
 	}
 	for field, value := range want {
 		if info[field] != value {
 			return fmt.Errorf("INFO reports %s:%s, want %s", field, info[field], value)
 		}
 	}
-	return c.checkSentinel(c.Nodes[i].SentinelAddr(), map[string]string{
-		"port": strconv.Itoa(c.Nodes[master].Port), "flags": "master", "num-slaves": replicas, "num-other-sentinels": replicas,
-	})
+	return c.checkSentinel(c.Nodes[i].SentinelAddr(), sentinel)
 }
 
 // checkSentinel returns an error unless SENTINEL MASTER reports the wanted field values.

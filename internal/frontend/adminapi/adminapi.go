@@ -18,9 +18,11 @@ import (
 // Config holds the components that execute the commands. If a component is nil, its commands return
 // an error.
 type Config struct {
-	Members  Members
-	Digests  DigestSource
-	Backup   BackupSource
+	Members Members
+	Digests DigestSource
+	Backup  BackupSource
+	// Importer and Standby are required if Peer is set.
+	Peer     Peer
 	Importer Importer
 	Standby  Standby
 	// Failover starts or aborts a handover. It is nil if there is no node to hand over to.

@@ -14,38 +14,26 @@ import (
 // Standby makes the cluster replicate from a primary cluster, usually in another data center, so
 // that it can take over if the primary is lost.
 type Standby interface {
-	// Follow starts replicating from the cluster at the given addresses. If that cluster has taken
-	// over from this one and discard is true, this cluster's unreplicated writes may be dropped.
-	Follow(ctx context.Context, from []string, discard bool) error
-	// Status reports the cluster's standby state. It must be cheap.
-	Status() []Pair
-	// Promote makes the cluster the primary, even if it is fenced.
-	Promote(ctx context.Context, opts PromoteOptions) error
-	// Stop stops replicating. The cluster rejects writes until its fence is lifted.
-	Stop(ctx context.Context) (warning string, err error)
-	// Fence sets or lifts the fence that blocks client writes.
-	Fence(ctx context.Context, r FenceRequest) error
+	// Follow starts replicating from the cluster at the given addresses.
+	Follow(ctx context.Context, from []string, o Options) (warning string, err error)
+	// Promote makes the cluster the primary.
+	Promote(ctx context.Context, o Options) (warning string, err error)
+	// Stop stops replicating. The cluster keeps its keys and is fenced.
+	Stop(ctx context.Context) error
+	// Dissolve forgets the other cluster.
+	Dissolve(ctx context.Context) (warning string, err error)
 }
 
-// PromoteOptions describes the risks that the operator accepts with STANDBY PROMOTE.
-type PromoteOptions struct {
-	// Since is a cluster time in milliseconds. If the primary is unreachable, writes made after
-	// that time may be lost. Zero means that no loss is acceptable.
-	Since int64
-	Early bool // keys may expire early because of clock skew between the clusters
-}
-
-// FenceRequest holds the arguments of STANDBY FENCE and STANDBY UNFENCE.
-type FenceRequest struct {
-	Addrs   []string // host:port addresses of the new primary; empty to lift the fence
-	Cluster string   // ID of the new primary; empty if unknown
-	After   *uint64  // expected number of the previous fence; nil skips the check
-	Moves   uint64   // number of takeovers; set if the new primary took over from another cluster
-	Mark    string   // see store.Fence
-	Forked  bool     // the new primary may lack writes that this cluster has
-	// Since is the cluster time, in milliseconds, at which the clusters diverged. It is 0 if that
-	// time is unknown or they have not diverged.
-	Since int64
+// Peer is the cluster's relationship to its peer, whether that is Redis or another cluster.
+type Peer interface {
+	// Status reports the ownership state and the progress of replication.
+	Status(ctx context.Context) []Pair
+	// Fence makes the cluster reject reads and writes.
+	Fence(ctx context.Context) error
+	// Unfence undoes Fence, or releases a fenced cluster that has no peer.
+	Unfence(ctx context.Context, o Options) error
+	// Exchange processes a message from another cluster and returns the response.
+	Exchange(ctx context.Context, message []byte) ([]byte, error)
 }
 
 // StreamMark returns the token that identifies the state after operation op of a replication
@@ -57,133 +45,79 @@ func StreamMark(history string, op uint64) string {
 func (a api) standbySpec() *command.Spec {
 	return container("standby", "A container for standby cluster commands.",
 		stateSpec("start", -3, "host:port[,host:port ...] [DISCARD]", "Starts replicating from another cluster as its standby.",
-			a.withStandby(standbyStart)),
-		stateSpec("status", 2, "", "Returns the standby state of this cluster.",
-			a.withStandby(func(_ Conn, s Standby, _ [][]byte) resp.Value { return statusReply(s.Status()) })),
-		stateSpec("promote", -2, "[SINCE timestamp] [EARLY]", "Promotes this standby cluster to primary.", a.withStandby(promote)),
-		stateSpec("stop", 2, "", "Stops replicating from the primary cluster. Writes are rejected until you run STANDBY UNFENCE.",
-			a.withStandby(func(c Conn, s Standby, _ [][]byte) resp.Value {
-				warning, err := s.Stop(c.Context())
-				return warningReply(c, warning, err)
-			})),
-		stateSpec("fence", -3, "host:port[,host:port ...] [CLUSTER id] [AFTER number] [MOVES number] [MARK mark | FORKED [SINCE timestamp]]",
-			"Makes this cluster reject writes because another cluster is the primary.", a.withStandby(fence)),
-		stateSpec("unfence", -2, "[AFTER number]", "Undoes STANDBY FENCE so that this cluster accepts writes again.", a.withStandby(fence)),
+			a.change(a.standbyStart)),
+		stateSpec("status", 2, "", "Returns the standby state of this cluster.", a.peerStatus),
+		stateSpec("promote", -2, "[SINCE timestamp] [IGNOREPREFLIGHT]", "Promotes this standby cluster to primary.", a.change(a.promote)),
+		stateSpec("stop", 2, "", "Stops replicating from the primary cluster, and fences this cluster.",
+			a.change(func(ctx context.Context, _ [][]byte) (string, error) { return "", a.cfg.Standby.Stop(ctx) })),
+		stateSpec("dissolve", 2, "", "Forgets the other cluster of the pair.",
+			a.change(func(ctx context.Context, _ [][]byte) (string, error) { return a.cfg.Standby.Dissolve(ctx) })),
+		stateSpec("fence", 2, "", "Makes this cluster reject reads and writes.",
+			a.change(func(ctx context.Context, _ [][]byte) (string, error) { return "", a.cfg.Peer.Fence(ctx) })),
+		stateSpec("unfence", -2, "[ACCEPTLOSS]", "Undoes STANDBY FENCE, or releases a fenced cluster that has no peer.",
+			a.withOptions("ACCEPTLOSS", func(ctx context.Context, o Options) (string, error) { return "", a.cfg.Peer.Unfence(ctx, o) })),
+		stateSpec("exchange", 3, "message", "Exchanges ownership claims between the clusters of a pair. For internal use.", a.exchange),
 	)
 }
 
-func (a api) withStandby(run func(c Conn, s Standby, args [][]byte) resp.Value) handler {
-	return func(c Conn, args [][]byte) resp.Value {
-		if a.cfg.Standby == nil {
-			return resp.Err(resp.ErrInternal)
-		}
-		return run(c, a.cfg.Standby, args)
+func (a api) peerStatus(c Conn, _ [][]byte) resp.Value {
+	if a.cfg.Peer == nil {
+		return resp.Err(resp.ErrInternal)
 	}
+	return statusReply(a.cfg.Peer.Status(c.Context()))
 }
 
-func standbyStart(c Conn, s Standby, args [][]byte) resp.Value {
-	from, err := parseAddrs(args[2])
+func (a api) exchange(c Conn, args [][]byte) resp.Value {
+	if a.cfg.Peer == nil {
+		return resp.Err(resp.ErrInternal)
+	}
+	response, err := a.cfg.Peer.Exchange(c.Context(), args[2])
 	if err != nil {
-		return resp.Err(err)
+		return changeReply(c, err)
 	}
-	discard := len(args) == 4 && isKeyword(args[3], "DISCARD")
-	if len(args) > 3 && !discard {
-		return resp.Err(resp.ErrSyntax)
+	return resp.BulkString(string(response))
+}
+
+func (a api) standbyStart(ctx context.Context, args [][]byte) (string, error) {
+	from := strings.SplitN(string(args[0]), ",", MaxNodes+1)
+	for i, addr := range from {
+		if i == MaxNodes || !ValidAddr(addr) {
+			return "", resp.ErrAddresses
+		}
 	}
-	return changeReply(c, s.Follow(c.Context(), from, discard))
+	var o Options
+	if err := o.parse(args[1:], "DISCARD"); err != nil {
+		return "", err
+	}
+	return a.cfg.Standby.Follow(ctx, from, o)
 }
 
 // promote implements STANDBY PROMOTE. SINCE takes a timestamp as reported by STANDBY STATUS.
-func promote(c Conn, s Standby, args [][]byte) resp.Value {
-	var opts PromoteOptions
-	rest := args[2:]
-	if len(rest) > 1 && isKeyword(rest[0], "SINCE") && parseTime(rest[1]) != 0 {
-		opts.Since, rest = parseTime(rest[1]), rest[2:]
-	}
-	if len(rest) > 0 && isKeyword(rest[0], "EARLY") {
-		opts.Early, rest = true, rest[1:]
-	}
-	if len(rest) > 0 {
-		return resp.Err(resp.ErrSyntax)
-	}
-	return changeReply(c, s.Promote(c.Context(), opts))
-}
-
-// parseTime converts an RFC 3339 timestamp to Unix milliseconds. It returns 0 if the timestamp is
-// invalid.
-func parseTime(arg []byte) int64 {
-	at, err := time.Parse(time.RFC3339, string(arg))
-	if err != nil {
-		return 0
-	}
-	return max(0, at.UnixMilli())
-}
-
-// fence implements STANDBY FENCE and STANDBY UNFENCE.
-func fence(c Conn, s Standby, args [][]byte) resp.Value {
-	var r FenceRequest
-	rest := args[2:]
-	if isKeyword(args[1], "FENCE") {
-		var err error
-		if r.Addrs, err = parseAddrs(args[2]); err != nil {
-			return resp.Err(err)
+func (a api) promote(ctx context.Context, args [][]byte) (string, error) {
+	var o Options
+	if len(args) > 1 && isKeyword(args[0], "SINCE") {
+		at, err := time.Parse(time.RFC3339, string(args[1]))
+		if err != nil {
+			return "", resp.ErrSyntax
 		}
-		rest = args[3:]
+		o.AcceptLoss, o.Since, args = true, at.UnixMilli(), args[2:]
 	}
-	for len(rest) > 0 {
-		switch {
-		case len(rest) > 1 && isKeyword(rest[0], "AFTER"):
-			n, err := strconv.ParseUint(string(rest[1]), 10, 64)
-			if err != nil {
-				return resp.Err(resp.ErrNotInteger)
-			}
-			r.After, rest = &n, rest[2:]
-		case len(rest) > 1 && isKeyword(rest[0], "MOVES") && len(r.Addrs) > 0:
-			n, err := strconv.ParseUint(string(rest[1]), 10, 32)
-			if err != nil {
-				return resp.Err(resp.ErrNotInteger)
-			}
-			r.Moves, rest = n, rest[2:]
-		case len(rest) > 1 && isKeyword(rest[0], "CLUSTER") && len(r.Addrs) > 0 && isID(rest[1]):
-			r.Cluster, rest = string(rest[1]), rest[2:]
-		case len(rest) > 1 && isKeyword(rest[0], "MARK") && len(r.Addrs) > 0 && !r.Forked && isID(rest[1]):
-			r.Mark, rest = string(rest[1]), rest[2:]
-		case isKeyword(rest[0], "FORKED") && len(r.Addrs) > 0 && r.Mark == "":
-			r.Forked, rest = true, rest[1:]
-		case len(rest) > 1 && isKeyword(rest[0], "SINCE") && r.Forked && parseTime(rest[1]) != 0:
-			r.Since, rest = parseTime(rest[1]), rest[2:]
-		default:
-			return resp.Err(resp.ErrSyntax)
-		}
+	if err := o.parse(args, "IGNOREPREFLIGHT"); err != nil {
+		return "", err
 	}
-	return changeReply(c, s.Fence(c.Context(), r))
+	return a.cfg.Standby.Promote(ctx, o)
 }
 
-// isID reports whether arg is a well-formed cluster ID or stream mark.
-func isID(arg []byte) bool {
-	const maxLen = 64
-	return len(arg) <= maxLen && !strings.ContainsFunc(string(arg), invalidInHost)
-}
-
-// MaxNodes is the maximum number of node addresses that one cluster sends to another.
+// MaxNodes is the maximum number of addresses that are recorded for a peer.
 const MaxNodes = 16
 
-// maxAddrListBytes limits the length of an address list. A host name has at most 253 bytes.
-const maxAddrListBytes = MaxNodes * (253 + len("[]:65535,"))
-
-func parseAddrs(arg []byte) ([]string, error) {
-	if len(arg) > maxAddrListBytes {
-		return nil, resp.ErrAddresses
-	}
-	list := strings.Split(string(arg), ",")
-	for _, addr := range list {
-		host, port, err := net.SplitHostPort(addr)
-		n, portErr := strconv.ParseUint(port, 10, 16)
-		if err != nil || portErr != nil || n == 0 || host == "" || strings.ContainsFunc(host, invalidInHost) {
-			return nil, resp.ErrAddresses
-		}
-	}
-	return list, nil
+// ValidAddr reports whether addr is a well-formed host:port address.
+func ValidAddr(addr string) bool {
+	const maxHost = 253
+	host, port, err := net.SplitHostPort(addr)
+	n, portErr := strconv.ParseUint(port, 10, 16)
+	return err == nil && portErr == nil && n != 0 && len(port) <= len("65535") &&
+		host != "" && len(host) <= maxHost && !strings.ContainsFunc(host, invalidInHost)
 }
 
 func invalidInHost(r rune) bool {

@@ -11,62 +11,72 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// fakeStandby echoes its arguments in errors.
-type fakeStandby struct{}
-
-func (fakeStandby) Follow(_ context.Context, from []string, discard bool) error {
-	return fmt.Errorf("follow %v %v", from, discard)
+// fakePeer echoes its arguments in errors. Methods without arguments are not implemented.
+type fakePeer struct {
+	adminapi.Importer
+	adminapi.Standby
+	adminapi.Peer
 }
 
-func (fakeStandby) Status() []adminapi.Pair {
-	return []adminapi.Pair{{Name: "phase", Value: "none"}}
-}
-
-func (fakeStandby) Promote(_ context.Context, opts adminapi.PromoteOptions) error {
-	return fmt.Errorf("promote %d %v", opts.Since, opts.Early)
-}
-
-func (fakeStandby) Stop(context.Context) (string, error) { return "with a warning", nil }
-
-func (fakeStandby) Fence(_ context.Context, o adminapi.FenceRequest) error {
-	if o.After == nil {
-		return errors.New("any")
+func echo(o adminapi.Options, args ...any) error {
+	for field := range strings.FieldsSeq(strings.Trim(fmt.Sprintf("%+v", o), "{}")) {
+		if !strings.HasSuffix(field, ":false") && !strings.HasSuffix(field, ":0") {
+			args = append(args, strings.TrimSuffix(field, ":true"))
+		}
 	}
-	return fmt.Errorf("fence %v %s%s %d %v %d", o.Addrs, o.Cluster, o.Mark, *o.After, o.Forked, o.Since)
+	return errors.New(strings.TrimSpace(fmt.Sprintln(args...)))
 }
 
-// P7: STANDBY accepts exactly the documented syntax.
-func TestStandbyArgumentParsing(t *testing.T) {
-	p := newConn(t, adminapi.Config{Standby: fakeStandby{}})
+func (fakePeer) Start(_ context.Context, from adminapi.ImportSource, o adminapi.Options) (string, error) {
+	return "", echo(o, from)
+}
+
+func (fakePeer) Cutover(_ context.Context, o adminapi.Options) (string, error) {
+	return "", echo(o, "cutover")
+}
+
+func (fakePeer) Rollback(_ context.Context, to string) (string, error) { return "to " + to, nil }
+
+func (fakePeer) Follow(_ context.Context, from []string, o adminapi.Options) (string, error) {
+	return "", echo(o, from)
+}
+
+func (fakePeer) Promote(_ context.Context, o adminapi.Options) (string, error) {
+	return "", echo(o, "promote")
+}
+
+func (fakePeer) Unfence(_ context.Context, o adminapi.Options) error { return echo(o, "unfence") }
+
+// P7: IMPORT and STANDBY accept exactly the documented syntax.
+func TestImportAndStandbyArgumentParsing(t *testing.T) {
+	p := newConn(t, adminapi.Config{Importer: fakePeer{}, Standby: fakePeer{}, Peer: fakePeer{}})
+	syntax, addresses := "!"+resp.ErrSyntax.Error(), "!"+resp.ErrAddresses.Error()
+	const address = "!ERR The address of the Redis server must be HOST:PORT"
 	for line, want := range map[string]string{
-		"STANDBY START a:1,[::1]:2":                        "!ERR follow [a:1 [::1]:2] false",
-		"STANDBY START a:1 discard":                        "!ERR follow [a:1] true",
-		"STANDBY START a:1 other":                          "!" + resp.ErrSyntax.Error(),
-		"STANDBY START a:1,b":                              "!" + resp.ErrAddresses.Error(),
-		"STANDBY START a<b:1":                              "!" + resp.ErrAddresses.Error(),
-		"STANDBY START a:70000":                            "!" + resp.ErrAddresses.Error(),
-		"STANDBY STATUS":                                   "[phase none]",
-		"STANDBY PROMOTE":                                  "!ERR promote 0 false",
-		"STANDBY PROMOTE EARLY":                            "!ERR promote 0 true",
-		"STANDBY PROMOTE SINCE 2026-12-24T02:00:00.250Z":   "!ERR promote 1798077600250 false",
-		"STANDBY PROMOTE SINCE 2026-12-24T02:00:00Z EARLY": "!ERR promote 1798077600000 true",
-		"STANDBY PROMOTE EARLY SINCE":                      "!" + resp.ErrSyntax.Error(),
-		"STANDBY PROMOTE SINCE yesterday":                  "!" + resp.ErrSyntax.Error(),
-		"STANDBY PROMOTE SINCE":                            "!" + resp.ErrSyntax.Error(),
-		"STANDBY STOP":                                     "OK, but with a warning",
-		"STANDBY FENCE a:1":                                "!ERR any",
-		"STANDBY FENCE a:1,b:2 CLUSTER id AFTER 7 FORKED":  "!ERR fence [a:1 b:2] id 7 true 0",
-		"STANDBY FENCE a:1 CLUSTER a<b":                    "!" + resp.ErrSyntax.Error(),
-		"STANDBY FENCE a:1 AFTER 7 FORKED SINCE 2026-12-24T02:00:00.250Z": "!ERR fence [a:1]  7 true 1798077600250",
-		"STANDBY FENCE a:1 SINCE 2026-12-24T02:00:00.250Z":                "!" + resp.ErrSyntax.Error(),
-		"STANDBY FENCE a:1 AFTER 7 MARK m-1":                              "!ERR fence [a:1] m-1 7 false 0",
-		"STANDBY FENCE a:1 MARK m-1 FORKED":                               "!" + resp.ErrSyntax.Error(),
-		"STANDBY FENCE a:1 AFTER x":                                       "!" + resp.ErrNotInteger.Error(),
-		"STANDBY UNFENCE AFTER 7":                                         "!ERR fence []  7 false 0",
-		"STANDBY UNFENCE FORKED":                                          "!" + resp.ErrSyntax.Error(),
-		"STANDBY UNFENCE MOVES 3":                                         "!" + resp.ErrSyntax.Error(),
-		"STANDBY FENCE a:1 MOVES x":                                       "!" + resp.ErrNotInteger.Error(),
-		"STANDBY UNFENCE CLUSTER id":                                      "!" + resp.ErrSyntax.Error(),
+		"IMPORT START a:1 byscan DISCARD":                   "!ERR {a:1  false} Scan Discard",
+		"IMPORT START SENTINEL a:1 shop ACCEPTLIMITS":       "!ERR {a:1 shop false} AcceptLimits",
+		"IMPORT START CLUSTER a:1":                          "!ERR {a:1  true}",
+		"IMPORT START a:1 STOPPED":                          syntax,
+		"IMPORT START SENTINEL a:1":                         syntax,
+		"IMPORT START a":                                    address,
+		"IMPORT CUTOVER STOPPED ACCEPTLOSS IGNOREPREFLIGHT": "!ERR cutover Stopped IgnorePreflight AcceptLoss",
+		"IMPORT CUTOVER DISCARD":                            syntax,
+		"IMPORT ROLLBACK a:1":                               "OK, but to a:1",
+		"IMPORT ROLLBACK a":                                 address,
+		"IMPORT ROLLBACK a:1 b:1":                           syntax,
+		"STANDBY START a:1,[::1]:2":                         "!ERR [a:1 [::1]:2]",
+		"STANDBY START a:1 discard":                         "!ERR [a:1] Discard",
+		"STANDBY START a:1 other":                           syntax,
+		"STANDBY START a:1,b":                               addresses,
+		"STANDBY START a<b:1":                               addresses,
+		"STANDBY START a:70000":                             addresses,
+		"STANDBY PROMOTE":                                   "!ERR promote",
+		"STANDBY PROMOTE IGNOREPREFLIGHT":                   "!ERR promote IgnorePreflight",
+		"STANDBY PROMOTE SINCE 2026-12-24T02:00:00.250Z":    "!ERR promote AcceptLoss Since:1798077600250",
+		"STANDBY PROMOTE SINCE yesterday":                   syntax,
+		"STANDBY PROMOTE SINCE":                             syntax,
+		"STANDBY UNFENCE ACCEPTLOSS":                        "!ERR unfence AcceptLoss",
+		"STANDBY UNFENCE DISCARD":                           syntax,
 	} {
 		p.want(line, want)
 	}
@@ -74,6 +84,6 @@ func TestStandbyArgumentParsing(t *testing.T) {
 	// A full list of maximum-length host names is accepted.
 	longest := strings.Repeat("h", 253) + ":65535"
 	list := strings.Repeat(longest+",", adminapi.MaxNodes-1) + longest
-	p.want("STANDBY FENCE "+list+" AFTER 7", "!ERR fence ["+strings.ReplaceAll(list, ",", " ")+"]  7 false 0")
-	p.want("STANDBY FENCE "+list+","+longest, "!"+resp.ErrAddresses.Error())
+	p.want("STANDBY START "+list, "!ERR ["+strings.ReplaceAll(list, ",", " ")+"]")
+	p.want("STANDBY START "+list+","+longest, addresses)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -37,6 +38,8 @@ type Events struct {
 
 	// Owned by the Run goroutine.
 	published sentinelapi.View // the view that subscribers were last told about
+	// former is the address of the peer's master, while published.Passive is set.
+	former sentinelapi.Addr
 	// caughtUp is set once all entries committed before this node started have been applied.
 	caughtUp bool
 	// candidate is a new master that query replies already report but that has not been published
@@ -148,18 +151,22 @@ func (e *Events) take(leader string) []logState {
 	return list
 }
 
-// Run publishes events until ctx is canceled. It calls view to get the cluster view used to answer
-// queries; view returns nil if that view is about to change. Notify is called on every heartbeat,
-// which limits how long an event can be delayed.
-func (e *Events) Run(ctx context.Context, view func() *cluster.View) error {
+// Run publishes events until ctx is canceled. src is the Source that answers queries. Notify is
+// called on every heartbeat, which limits how long an event can be delayed.
+func (e *Events) Run(ctx context.Context, src *Source) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-e.pending:
 		}
-		v := view()
+		v := src.StableView()
 		if v == nil {
+			continue
+		}
+		// A node that is catching up may be replaying a state that ended long ago.
+		if state := src.cfg.Ownership(); v.Ready && !state.Writable() {
+			e.suspend(state.Peer.Addr)
 			continue
 		}
 		if left := e.delay(v); left > 0 {
@@ -171,6 +178,15 @@ func (e *Events) Run(ctx context.Context, view func() *cluster.View) error {
 	}
 }
 
+// suspend discards the pending events of a cluster that rejects writes, because they would lead
+// clients to its master. peer is the address of the peer's master, or "".
+func (e *Events) suspend(peer string) {
+	e.drain()
+	host, _, _ := net.SplitHostPort(peer)
+	e.former, e.candidate = sentinelapi.Addr{Host: host, Port: portOf(peer)}, sighting{}
+	e.published = sentinelapi.View{Passive: true, Term: e.published.Term}
+}
+
 // publishDelay is the time between the first reply that reports a new master and the corresponding
 // event. A client that both queries and subscribes must receive the reply first, because ioredis
 // with failoverDetector hangs forever if the event arrives during its query. ioredis sends that
@@ -180,7 +196,7 @@ const publishDelay = 100 * time.Millisecond
 
 // delay returns how much longer to wait before publishing the master in v.
 func (e *Events) delay(v *cluster.View) time.Duration {
-	if known := e.published.Master; v.Leader == "" || known == "" || known == v.Leader {
+	if known := e.published.Master; v.Leader == "" || known == "" && !e.published.Passive || known == v.Leader {
 		if v.Leader != "" {
 			e.candidate = sighting{} // the unpublished candidate is no longer the master
 		}
@@ -203,6 +219,9 @@ func (e *Events) publish(v *cluster.View) {
 	if _, ok := e.members.Lookup(v, v.Leader); v.Leader == "" || !ok {
 		return
 	}
+	if e.published.Passive {
+		e.update(e.view(v, e.drain()))
+	}
 	for _, r := range e.take(v.Leader) {
 		e.update(e.view(v, r))
 	}
@@ -223,7 +242,7 @@ func (e *Events) trackStartup(v *cluster.View) {
 	e.caughtUp = v.Ready
 	next := e.view(v, now)
 	switch known := e.published.Master; {
-	case known == "" || known == v.Leader:
+	case known == "" && !e.published.Passive || known == v.Leader:
 		e.published = next
 	case v.Ready:
 		next.Recorded = false
@@ -272,7 +291,11 @@ func (e *Events) update(next sentinelapi.View) {
 	for audience, tls := range map[pubsub.Audience]bool{pubsub.Plain: false, pubsub.TLS: true} {
 		was, is := e.published.ForClient(tls), next.ForClient(tls)
 		for _, name := range next.Names {
-			for _, m := range sentinelapi.Diff(was.For(name), is.For(name)) {
+			messages := sentinelapi.Diff(was.For(name), is.For(name))
+			if was.Passive {
+				messages = sentinelapi.Takeover(e.former, is.For(name))
+			}
+			for _, m := range messages {
 				e.hub.PublishTo(audience, m.Channel, []byte(m.Payload))
 			}
 		}

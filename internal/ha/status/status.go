@@ -22,9 +22,12 @@ type Cluster struct {
 	Nodes []Node `json:"nodes"`
 	// Masters lists the recent master changes, newest first.
 	Masters []Change `json:"masters"`
-	// Standby describes the cluster's role in an import or a standby pair. It is nil if the cluster
-	// is in neither.
-	Standby *Standby `json:"standby"`
+	// Ownership describes the cluster's role in an import or a standby pair. It is nil if the
+	// cluster has never been in either.
+	Ownership *Ownership `json:"ownership"`
+	// MasterUnchecked is set if the master did not answer the status query, so that the problems
+	// that only it can detect are unknown.
+	MasterUnchecked bool `json:"master-unchecked,omitempty"`
 }
 
 // Node is the status of one node. For an unresponsive node it holds the last known values.
@@ -101,6 +104,7 @@ const (
 	RefusesWrites = "writes: disk"    // all writes, because the disk is full
 	RefusesMemory = "data: memory"    // writes that add data, because memory is low
 	RefusesKeys   = "data: maxmemory" // writes that add data, because maxmemory is reached
+	RefusesPaused = "writes: paused"  // all writes are held back by CLIENT PAUSE
 )
 
 // Change records a change of master.

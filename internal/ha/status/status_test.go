@@ -151,61 +151,13 @@ func TestAdviceForEachProblem(t *testing.T) {
 		{"a certificate expires soon", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(6*86400 + 5)) }, status.Degraded, "A certificate on n2 expires in 6 days. "},
 		{"a certificate has expired", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(-5)) }, status.Degraded, "A certificate on n2 has expired. "},
 		{
-			"a standby", 3, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Role: status.Follower, Other: "a:1", Behind: new(int64(1200))}
-			},
-			status.Healthy, `This cluster is read-only: it is the standby of the cluster at a:1, 1 s behind. To fail over or switch over, run "holdfast standby promote". n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure.`,
-		},
-		{
 			"a cluster with a standby", 3, func(c *status.Cluster) {
 				c.Nodes[2].Health.Standbys = []status.StandbyLink{{Host: "10.1.0.1", Behind: 1200}}
 			},
 			status.Healthy, "Healthy: n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure. The standby at 10.1.0.1 is 1.2 kB behind.",
 		},
-		{
-			"initial sync", 1, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Role: status.Follower, Other: "a:1", Copying: true}
-			},
-			status.Healthy, "This cluster is read-only: it is copying keys from the cluster at a:1 to become its standby. Keep applications on the primary. n1 is master.",
-		},
-		{
-			"a standby that has stopped", 1, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Role: status.Follower, Other: "a:1", Stopped: true, Behind: new(int64(42_000))}
-			},
-			status.Degraded, "This standby is read-only and has stopped replicating from the cluster at a:1. ",
-		},
-		{
-			"import starting", 1, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Role: status.Importer, Other: "old:1", Copying: true}
-			},
-			status.Healthy, "This cluster is read-only: it is copying keys from Redis at old:1. ",
-		},
-		{
-			"an import", 1, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Importer, Other: "old:1"} },
-			status.Healthy, `This cluster is read-only: it is replicating from Redis at old:1. Run "holdfast import cutover" when you are ready to switch applications to this cluster. n1 is master.`,
-		},
-		{
-			"an import that has stopped", 1, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Role: status.Importer, Other: "old:1", Stopped: true}
-			},
-			status.Degraded, "This cluster is read-only, and its import from Redis at old:1 has stopped. ",
-		},
-		{
-			"a standby without its source", 3, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Role: status.Follower, Other: "a:1", Behind: new(int64(42_000))}
-			},
-			status.Degraded, "This standby has been lagging behind the primary at a:1 for 42 s. ",
-		},
-		{
-			"a standby whose clocks are ahead", 3, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Role: status.Follower, Other: "a:1", Behind: new(int64(900)), Ahead: 3_600_000}
-			},
-			status.Degraded, "This standby's clock is 60 min ahead of the primary at a:1, so sessions would expire early after a promotion. ",
-		},
-		{"promoted without fencing", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Promoted, Other: "a:1"} }, status.Degraded, "The old primary at a:1 has not been fenced since this cluster was promoted, "},
-		{"import from an unreachable source", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Imported, Other: "old:1"} }, status.Degraded, "The Redis server at old:1 has not responded since the cutover and "},
-		{"aborted import", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Aborted, Other: "old:1"} }, status.NoService, "WRITES REJECTED: the import from Redis at old:1 was aborted"},
-		{"fenced", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Fenced, Other: "b:1, b:2"} }, status.NoService, "WRITES REJECTED: the sessions have moved to the cluster at b:1, b:2. "},
+		{"paused", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesPaused }, status.NoService, "WRITES PAUSED: a client has sent CLIENT PAUSE to n3."},
+		{"master not queried", 3, func(c *status.Cluster) { c.MasterUnchecked = true }, status.Degraded, "The master, n3, did not report its status in time"},
 		{"a certificate is new", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(80 * 86400)) }, status.Healthy, "Healthy"},
 	} {
 		got := cluster(s.size, s.change).Judge()

@@ -50,20 +50,23 @@ var checks = []struct {
 	{NoService, "slow-disk", slowElection},
 	{NoService, "no-master", noMaster},
 	{NoService, "the-network-loses-large-packets", writesStalled},
-	{NoService, "take-over-from-a-running-redis", aborted},
-	{NoService, "the-other-data-centre", fenced},
+	{NoService, peerSection, fenced},
+	{NoService, peerSection, changingOwner},
 	{NoService, "the-disk-fills", diskRejection},
 	{NoService, "memory-is-short", memoryRejection},
+	{NoService, "writes-are-paused", clientPause},
 	{Degraded, "digests-differ", diverged},
 	{Degraded, "crash-loop", paused},
-	{Degraded, "the-other-data-centre", unfencedPrimary},
-	{Degraded, "take-over-from-a-running-redis", unfencedSource},
-	{Degraded, "the-other-data-centre", replicationStopped},
-	{Degraded, "the-other-data-centre", lagging},
-	{Degraded, "the-other-data-centre", standbyClockAhead},
+	{Degraded, peerSection, unfencedPeer},
+	{Degraded, peerSection, halted},
+	{Degraded, peerSection, peerProblem},
+	{Degraded, peerSection, lagging},
+	{Degraded, peerSection, preflightFindings},
+	{Degraded, peerSection, copying},
 	{Degraded, "a-clock-is-wrong", majoritySkew},
 	{Degraded, "a-certificate-ends", ifCertExpired(unresponsive)},
 	{Degraded, "a-node-is-down", unresponsive},
+	{Degraded, "a-node-is-down", masterUnchecked},
 	{Degraded, "a-replica-is-behind", catchingUp},
 	{Degraded, "the-disk-fills", lowDisk},
 	{Degraded, "slow-disk", slowDisk},
@@ -76,7 +79,7 @@ var checks = []struct {
 func (c *Cluster) Judge() Verdict {
 	for _, s := range checks {
 		if advice := s.advise(c); advice != "" {
-			return Verdict{s.level, advice, s.section}
+			return Verdict{s.level, advice, cmp.Or(s.section, c.Ownership.section())}
 		}
 	}
 	return Verdict{Level: Healthy, Advice: c.healthyAdvice()}
@@ -192,6 +195,13 @@ func memoryRejection(c *Cluster) string {
 	return ""
 }
 
+func clientPause(c *Cluster) string {
+	if c.masterRejects() != RefusesPaused {
+		return ""
+	}
+	return "WRITES PAUSED: a client has sent CLIENT PAUSE to " + c.Master + ". Wait for the pause to end, or send CLIENT UNPAUSE."
+}
+
 func (c *Cluster) describeLowDisks() string {
 	var parts []string
 	for i := range c.Nodes {
@@ -298,6 +308,13 @@ func unresponsive(c *Cluster) string {
 		risk = "The cluster still tolerates " + failures(spare) + "."
 	}
 	return fmt.Sprintf("%s %s not responded%s. %s %s", joinNames(ids, "and"), has, forDuration(longest), c.remedy("Start "+it+"."), risk)
+}
+
+func masterUnchecked(c *Cluster) string {
+	if !c.MasterUnchecked {
+		return ""
+	}
+	return fmt.Sprintf("The master, %s, did not report its status in time, so it may be rejecting writes. Run \"holdfast status\" against %[1]s.", c.Master)
 }
 
 func catchingUp(c *Cluster) string {

@@ -5,424 +5,300 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"net"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
-	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/ownership"
 )
 
-var _ adminapi.Importer = (*Importer)(nil)
-
-// Barred returns an error if an import or a fence blocks client writes.
-func (m *Importer) Barred() error {
-	return command.CheckWritable(m.cfg.Store.Import(), m.cfg.Store.Fence())
+// acquire takes the turn for an operator's command, interrupting the background round if necessary.
+// op describes the command, and redis is set if it belongs to IMPORT rather than STANDBY. The
+// caller must call release.
+func (m *Importer) acquire(ctx context.Context, op string, redis bool) (release func(), err error) {
+	if !m.cfg.Log.IsMaster() {
+		return nil, m.cfg.Cluster.NotMaster(op)
+	}
+	if interrupt := m.interrupt.Load(); interrupt != nil {
+		(*interrupt)()
+	}
+	select {
+	case m.turn <- struct{}{}:
+	case <-time.After(adminTimeout):
+		return nil, errors.New("another import or standby operation is in progress")
+	}
+	release = func() { <-m.turn; wake.Notify(m.wake) }
+	s, _, err := m.step(ctx, ownership.Abandon{}, nil)
+	if err == nil && s.Peer.Kind != ownership.None && s.Peer.Kind.IsRedis() != redis {
+		err = m.explain(ownership.ErrPaired)
+	}
+	if err != nil {
+		release()
+		return nil, err
+	}
+	return release, nil
 }
 
-// Start inspects the source and starts replicating from it, provided that all its data is
-// supported.
-func (m *Importer) Start(ctx context.Context, from adminapi.ImportSource) (remark string, err error) {
-	if !m.cfg.Cluster.IsMaster() {
-		return "", m.cfg.Cluster.NotMaster("begin an import")
+// command executes a command that consists of a single event, and returns the previous state.
+func (m *Importer) command(ctx context.Context, op string, redis bool, e ownership.Event) (prev *ownership.State, err error) {
+	release, err := m.acquire(ctx, op, redis)
+	if err != nil {
+		return nil, err
 	}
-	if host, port, err := net.SplitHostPort(from.Addr); err != nil || host == "" || port == "" {
-		return "", errors.New("the address of the Redis must be HOST:PORT")
+	defer release()
+	prev = m.state()
+	_, _, err = m.step(ctx, e, nil)
+	return prev, m.explain(err)
+}
+
+// mayFollow sets e.Discard, and returns the error that the state machine would return for e.
+func (m *Importer) mayFollow(e *ownership.Follow, o adminapi.Options) error {
+	s, empty := m.state(), true
+	for _, db := range m.cfg.Store.Stats(m.cfg.Log.Now()).Databases {
+		empty = empty && db.Keys == 0
 	}
-	if !m.starting.TryLock() {
-		return "", errors.New("an import is being started")
+	e.Discard = o.Discard || empty && !s.Replicating()
+	_, _, err := ownership.Step(*s, *e)
+	switch {
+	case s.Phase == ownership.Standalone && !empty:
+		return resp.ErrImportNotEmpty
+	case s.Replicating() && errors.Is(err, ownership.ErrUnreplicated):
+		return fmt.Errorf("this cluster is already replicating from %s. To copy all keys again, add --discard (DISCARD)", s.Peer.Addr)
+	case err == nil && !e.Discard && m.progress().Halted != "":
+		err = ownership.ErrUnreplicated
 	}
-	defer m.starting.Unlock()
-	if now := m.cfg.Store.Import(); now != nil && now.Phase < store.ImportDone {
-		return "", fmt.Errorf("there is an import from %s already: see IMPORT STATUS", now.Source)
+	return m.explain(err)
+}
+
+// follow starts replicating, and returns the findings of the first preflight check as a warning.
+func (m *Importer) follow(ctx context.Context, c *contact, e ownership.Follow, progress *store.Import) (warning string, err error) {
+	if progress.Findings, err = m.check(ctx, c.master); err != nil {
+		return "", fmt.Errorf("the preflight check failed: %w", err)
 	}
-	if m.hasKeys() {
-		return "", resp.ErrImportNotEmpty
+	m.checked = m.cfg.Clock.Boot()
+	if _, _, err := m.step(ctx, e, progress); err != nil || progress.Findings == "" {
+		return "", m.explain(err)
 	}
-	next, err := m.startSource(ctx, from)
+	return "the preflight check found problems: " + strings.ReplaceAll(progress.Findings, "\n", " "), nil
+}
+
+// takeOver makes this cluster the owner in place of a Redis peer or of a Holdfast peer.
+func (m *Importer) takeOver(ctx context.Context, o adminapi.Options, redis bool) (warning string, err error) {
+	release, err := m.acquire(ctx, "take over", redis)
 	if err != nil {
 		return "", err
 	}
-	if remark, err = m.inspect(ctx, next); err != nil {
-		return "", fmt.Errorf("nothing was changed: %w", err)
+	defer release()
+	if s := m.state(); s.Peer.Kind == ownership.None || s.Owner {
+		return "", m.explain(ownership.ErrPhase)
 	}
-	return remark, m.begin(ctx, next)
-}
-
-// begin has the log say that the cluster follows a source, unless it follows another one already.
-func (m *Importer) begin(ctx context.Context, next *store.Import) error {
-	m.disconnect() // from an earlier import
-	err := m.replace(ctx, func(now *store.Import) (*store.Import, error) {
-		if now != nil && now.Phase < store.ImportDone {
-			return nil, errors.New("another import has begun")
+	ctx = context.WithoutCancel(ctx) // the outcome must not depend on the operator's connection
+	c := m.awaitPeer(ctx)
+	defer c.close()
+	e := ownership.Promote{Reach: c.reach, Paired: c.paired, Active: c.active, Halted: m.progress().Halted != "", AcceptLoss: o.AcceptLoss}
+	if err := m.prepare(ctx, c, e, o); err != nil {
+		return "", err
+	}
+	s, _, err := m.step(ctx, e, nil)
+	if err != nil {
+		return "", m.explain(err)
+	}
+	if s.Phase == ownership.Promoting {
+		if err := m.completePromotion(ctx); err != nil {
+			return "", err
 		}
-		next.Fence = openFences(now)
-		return next, nil
-	})
-	if err == nil {
-		m.logImport("an import from "+nameOf(next)+" begins", next)
-		m.Refresh()
+	} else if !redis {
+		return "the old primary is not fenced yet, and accepts writes if it is running; see \"holdfast status\"", nil
 	}
-	return err
-}
-
-func (m *Importer) hasKeys() bool { return m.keys() > 0 }
-
-// keys is how many there are in all databases.
-func (m *Importer) keys() (all int) {
-	for _, db := range m.cfg.Store.Stats(m.cfg.Log.Now()).Databases {
-		all += db.Keys
-	}
-	return all
-}
-
-// inspect examines everything that the Redis has, and finds out how it can come here. The error
-// says why it cannot.
-func (m *Importer) inspect(ctx context.Context, next *store.Import) (remark string, err error) {
-	server := m.server(next.Source)
-	watched, err := m.ask(ctx, server, next)
-	if err == nil && next.Mode == store.ImportStream {
-		err = m.survey(ctx, server)
-	}
-	if errors.Is(err, psyncclient.ErrRefused) {
-		next.Mode = store.ImportScan
-		remark = "this Redis cannot be followed as by a replica. Its keys are read again and again: see IMPORT STATUS before the cut-over"
-		err = nil
-	}
-	if err == nil && next.Mode != store.ImportStream {
-		err = m.surveyKeys(ctx, next)
-	}
-	if err != nil {
-		return "", fmt.Errorf("the Redis at %s: %w", next.Source, err)
-	}
-	if watched && next.Name == "" {
-		remark = "Sentinels watch this Redis: stop them before the cut-over, or begin with --from-sentinel"
-	}
-	return remark, nil
-}
-
-// ask finds out whether a server can be imported, and whether Sentinels watch it. The error is
-// replica.ErrRefused if that must be done by reading its keys.
-func (o otherServers) ask(ctx context.Context, server *psyncclient.Server, next *store.Import) (watched bool, err error) {
-	c, err := server.Connect(ctx)
-	if err != nil {
-		return false, err
-	}
-	defer c.Close()
-	about, err := c.Info(ctx, "server")
-	if err != nil {
-		return false, err
-	}
-	mode := about["redis_mode"]
+	last := m.round(ctx)
+	defer last.close()
 	switch {
-	case about["holdfast_version"] != "" || mode == "sentinel":
-		return false, fmt.Errorf("it is no Redis, but runs in mode %q", mode)
-	case mode == "cluster" && next.Mode != store.ImportCluster:
-		return false, errors.New("it belongs to a Redis Cluster: begin with --from-cluster")
-	case next.Mode == store.ImportCluster:
-		return false, nil
+	case !redis:
+		return "", nil
+	case last.err != nil:
+		return "Redis may still be serving clients; this cluster keeps trying to fence it: " + oneLine(last.err), nil
 	}
-	if _, err := c.End(ctx); err != nil || next.Mode != store.ImportStream {
-		return false, err
-	}
-	if majorVersion(about) < 7 { // they send TTLs instead of deadlines
-		return false, psyncclient.ErrRefused
-	}
-	if _, err := readFence(ctx, c, server.Addr); psyncclient.IsReply(err) { // without its settings there is no cut-over
-		return false, psyncclient.ErrRefused
-	} else if err != nil {
-		return false, err
-	}
-	return hasClient(ctx, c, sentinelName)
+	return strings.Join(last.redis.warnings, "; "), nil
 }
 
-// survey reads everything that a Redis has, as a replica does, and returns what cannot be taken.
-func (m *Importer) survey(ctx context.Context, server *psyncclient.Server) error {
-	link, err := server.Follow(ctx, psyncclient.Position{}, m.cfg.Memory.Budget())
-	if err != nil {
-		return err
+// electionWait is how long the peer must stay unreachable before it counts as lost. It is longer
+// than an election.
+const electionWait = 3 * time.Second
+
+// awaitPeer executes rounds until the peer's master responds or counts as lost.
+func (m *Importer) awaitPeer(ctx context.Context) *contact {
+	for deadline := m.cfg.Clock.Boot() + electionWait; ; {
+		c := m.round(ctx)
+		if c.reach == ownership.Reached || m.cfg.Clock.Boot() >= deadline || m.state().Peer.Kind == ownership.None {
+			return c
+		}
+		c.close()
+		clock.Sleep(ctx, pollInterval/4)
 	}
-	defer link.Close()
-	l := losses{m: m, lost: map[string]int{}}
-	return cmp.Or(link.Copy(m.cfg.Settings.Config().MaxEntryBytes, l.add), l.err())
 }
 
-// surveyKeys is survey for servers whose keys are read with SCAN.
-func (m *Importer) surveyKeys(ctx context.Context, next *store.Import) error {
-	from, err := m.openOrigin(ctx, next)
-	if err != nil {
-		return err
+// prepare checks everything that can be checked before the peer is fenced, and lets replication
+// catch up so that writes are blocked only briefly.
+func (m *Importer) prepare(ctx context.Context, c *contact, e ownership.Promote, o adminapi.Options) error {
+	s := m.state()
+	next, _, err := ownership.Step(*s, e)
+	switch {
+	case errors.Is(err, ownership.ErrPeerDenied):
+		return fmt.Errorf("%w (%w). Correct masteruser and masterauth on this cluster's nodes, or shut down the peer", err, c.err)
+	case err != nil && !errors.Is(err, ownership.ErrLoss):
+		return m.explain(err)
 	}
-	defer from.close()
-	l := losses{m: m, lost: map[string]int{}}
-	libraries, err := librariesOf(ctx, from.servers[0])
-	for _, code := range libraries {
-		_ = l.add(&rdb.Record{Library: []byte(code)}) // it never fails
+	if c.master != nil && s.Replicating() {
+		m.preflight(ctx, c.master)
 	}
-	if err == nil {
-		err = from.each(ctx, m.cfg.Settings.Config().MaxEntryBytes, m.cfg.Log.Now, l.add)
+	if findings := m.progress().Findings; findings != "" && !o.IgnorePreflight {
+		return fmt.Errorf("the preflight check found problems: %s Fix them, or add --ignore-preflight (IGNOREPREFLIGHT)",
+			strings.ReplaceAll(findings, "\n", " "))
 	}
-	return cmp.Or(err, l.err())
-}
-
-// losses counts what cannot be taken.
-type losses struct {
-	m         *Importer
-	lost      map[string]int // by the reason; no more than maxReasons
-	libraries librarySet
-}
-
-const maxReasons = 30
-
-func (l *losses) add(r *rdb.Record) error {
-	c := l.m.cfg.Settings.Config()
-	reason := l.m.refuses(r, c.Databases, c.MaxEntryBytes)
-	if reason == "" && r.Library != nil {
-		if err := l.libraries.add(r.Library); err != nil {
-			reason = "library of functions for which there is no room: " + err.Error()
+	if err != nil || next.Forced {
+		if err := m.checkLoss(c, o); err != nil {
+			return err
 		}
 	}
-	if reason == "" {
+	if c.redis != nil {
+		if err := m.prepareCutover(ctx, c, o); err != nil {
+			return err
+		}
+	}
+	if next.Forced || !s.Peer.Kind.Streams() {
 		return nil
 	}
-	reason = reason[:min(len(reason), longestProblem)]
-	if l.lost[reason] == 0 && len(l.lost) >= maxReasons-1 { // a server can make up any number of them
-		reason = "something else"
+	return m.catchUp(ctx, c.master)
+}
+
+// checkLoss returns an error unless the operator accepts the possible loss of a forced promotion.
+func (m *Importer) checkLoss(c *contact, o adminapi.Options) error {
+	why := "the peer cannot be drained, because it is not paired with this cluster or does not accept writes"
+	if c.master == nil {
+		why = "the peer is unreachable (" + oneLine(c.err) + ")"
+	} else if halted := m.progress().Halted; halted != "" {
+		why = "replication has halted (" + halted + ")"
 	}
-	l.lost[reason]++
+	complete := m.progress().CompleteUntil
+	switch {
+	case c.redis != nil && o.AcceptLoss:
+		return nil
+	case c.redis != nil:
+		return fmt.Errorf("%s, and %s. To cut over anyway, add --accept-loss (ACCEPTLOSS)", why, m.describeLoss())
+	case complete == 0:
+		return fmt.Errorf("%s, and %s. To use its keys anyway, run \"holdfast standby stop\", \"holdfast standby dissolve\" "+
+			"and \"holdfast standby unfence --accept-loss\"", why, m.describeLoss())
+	case !o.AcceptLoss || complete < o.Since:
+		return resp.Error(fmt.Sprintf("NOSOURCE %s, and %s. To promote this cluster anyway, send STANDBY PROMOTE SINCE %s",
+			why, m.describeLoss(), clock.FormatMilli(complete)))
+	}
 	return nil
 }
 
-// err lists what cannot be taken.
-func (l *losses) err() error {
-	if len(l.lost) == 0 {
-		return nil
-	}
-	list := make([]string, 0, len(l.lost))
-	for _, reason := range slices.Sorted(maps.Keys(l.lost)) {
-		list = append(list, fmt.Sprintf("%d × %s", l.lost[reason], reason))
-	}
-	return fmt.Errorf("it has what cannot be taken: %s", strings.Join(list, ", "))
-}
-
-var errLarge = errors.New("value of more than max-entry-bytes")
-
-// refuses is why a record cannot be taken, "" if it can.
-func (m *Importer) refuses(r *rdb.Record, databases int, limit int64) string {
+// completePromotion fences and drains the peer. If that fails, it returns ownership to the peer.
+func (m *Importer) completePromotion(ctx context.Context) error {
+	c := m.round(ctx)
+	c.close()
+	// Committing Abandon also invalidates a Completed entry that is still in doubt.
+	s, _, err := m.step(ctx, ownership.Abandon{}, nil)
+	failure := cmp.Or(c.err, errors.New("the peer did not confirm the new epoch"))
 	switch {
-	case r.Unsupported != "":
-		return r.Unsupported
-	case r.Library != nil:
-		return m.refusesLibrary(r.Library)
-	case r.DB >= databases:
-		return "key in a database that the cluster does not have (see databases)"
-	}
-	err := r.Commands(limit, func(args [][]byte) error {
-		size := int64(0)
-		for _, a := range args {
-			size += int64(len(a))
-		}
-		if size > limit {
-			return errLarge
-		}
+	case err != nil:
+		return fmt.Errorf("the outcome is unknown; check \"holdfast status\" once the cluster has a master: %w", err)
+	case s.Phase == ownership.Primary:
 		return nil
-	})
-	if err != nil {
-		return err.Error()
+	case s.Replicating():
+		c = m.round(ctx)
+		c.close()
 	}
-	return ""
+	switch s := m.state(); {
+	case s.Phase == ownership.Fenced:
+		return fmt.Errorf("this cluster was fenced because %s", s.Reason)
+	case c.err != nil:
+		return fmt.Errorf("the switchover failed, and the source may reject writes until it can be reached again: %w", failure)
+	}
+	return fmt.Errorf("the switchover failed, and the source accepts writes again: %w", failure)
 }
 
-// refusesLibrary tries to load a library of functions, in a store that nobody else sees.
-func (m *Importer) refusesLibrary(code []byte) string {
-	args := [][]byte{[]byte("FUNCTION"), []byte("LOAD"), code}
-	spec, err := m.cfg.Table.Lookup(args)
-	if err != nil {
-		return err.Error()
-	}
-	var reply resp.Value
-	store.New(1).Update(1, 1, func(tx *store.Tx) {
-		reply = (&command.Call{Spec: spec, Args: args}).Write(tx, command.NopObserver{})
-	})
-	if reply.IsError() {
-		return "library of functions that does not load: " + string(reply.Bytes())
-	}
-	return ""
-}
-
-// Abort cancels the import, deletes the imported keys, and lifts any fence on the source.
-func (m *Importer) Abort(ctx context.Context) (remark string, err error) {
-	if m.cfg.Store.Import().IsStandby() {
-		return "", errIsStandby
-	}
-	return m.abort(ctx)
-}
-
-// abort is Abort for a standby, too. That keeps its keys, if all are there, and is fenced.
-func (m *Importer) abort(ctx context.Context) (remark string, err error) {
-	if !m.cfg.Cluster.IsMaster() {
-		return "", m.cfg.Cluster.NotMaster("end an import")
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*adminTimeout)
-	defer cancel()
-	pass, err := m.turn(ctx)
+// Follow implements STANDBY START.
+func (m *Importer) Follow(ctx context.Context, from []string, o adminapi.Options) (warning string, err error) {
+	release, err := m.acquire(ctx, "start a standby", false)
 	if err != nil {
 		return "", err
 	}
-	defer pass()
-	now := m.cfg.Store.Import()
-	switch {
-	case now == nil:
-		return "", errNoImport
-	case now.Phase == store.ImportAborted:
-		return m.forget(ctx, now)
-	case now.Phase == store.ImportTakenOver && !now.IsStandby():
-		return m.forgetOld(ctx, now)
+	defer release()
+	ports := m.pollSentinels(ctx, ownership.Peer{Nodes: ownership.ListOf(from...)})
+	defer ports.close()
+	if master := ports.majority(); master != "" { // the addresses are Sentinel ports
+		from = []string{master}
 	}
-	effects := emptying()
-	keeps := now.IsStandby() && now.CompleteUntil != 0
-	if keeps {
-		effects = m.leftovers()
+	c := m.exchanger.poll(ctx, ownership.Peer{Kind: ownership.Holdfast, Addr: from[0], Nodes: ownership.ListOf(from...)})
+	defer c.close()
+	if c.err != nil {
+		return "", fmt.Errorf("cannot replicate from the primary cluster: %w", c.err)
 	}
-	err = m.replace(ctx, func(now *store.Import) (*store.Import, error) {
-		switch {
-		case !now.IsFollowing():
-			return nil, errTaken
-		case !keeps && now.IsStandby() && now.CompleteUntil != 0:
-			return nil, errors.New("all keys are here since a moment: try again, and they are kept")
-		}
-		next := *now
-		if next.Phase = store.ImportAborted; next.IsOver() {
-			return nil, nil //nolint:nilnil // no import is a value of its own
-		}
-		return &next, nil
-	}, effects...)
-	if err != nil {
+	if _, _, err := m.step(ctx, c.event, nil); err != nil {
 		return "", err
 	}
-	m.disconnect()
-	m.logImport("the import from "+nameOf(now)+" was ended", now)
-	var remarks []string
-	if err := m.unfence(ctx); err != nil && !errors.Is(err, errNoImport) {
-		remarks = append(remarks, "the source cannot be reached, and may refuse writes until it can")
-		wake.Notify(m.fenced)
+	paired := c.answer.Peer == m.cfg.Cluster.ID()
+	follow := ownership.Follow{
+		Peer: c.peer, Epoch: c.answer.Epoch, Writable: c.answer.Writable, Paired: paired, Taken: !paired && c.answer.Peer != "",
 	}
-	if !now.IsStandby() {
-		remarks = append(remarks, "this cluster refuses writes, because the Redis has the sessions: see IMPORT STATUS")
+	if err := m.mayFollow(&follow, o); err != nil {
+		return "", err
 	}
-	return strings.Join(remarks, "; "), nil
-}
-
-// forget ends what an aborted import has left: servers that cannot be reached are given up, and
-// clients can write here, where nothing of the Redis is.
-func (m *Importer) forget(ctx context.Context, now *store.Import) (remark string, err error) {
-	return remedies(now.Fence), m.replace(ctx, func(now *store.Import) (*store.Import, error) {
-		if now != nil && now.Phase != store.ImportAborted {
-			return nil, errors.New("another import has begun")
+	next := &store.Import{Copying: true}
+	if old := m.progress(); !follow.Discard { // only the changes since the clusters were equal are needed
+		next.CompleteUntil, next.Mark = old.CompleteUntil, old.Mark
+		if old.ReplicationID == "" {
+			next.Mark = cmp.Or(old.Mark, c.answer.Mark)
 		}
-		return nil, nil //nolint:nilnil // no import is a value of its own
-	})
+	}
+	if warning, err = m.follow(ctx, c, follow, next); err != nil {
+		return "", err
+	}
+	m.round(ctx).close() // register with the primary before replying
+	return warning, nil
 }
 
-// forgetOld ends that the cluster tries to reach a Redis from which it has taken over, unless it
-// reaches it now.
-func (m *Importer) forgetOld(ctx context.Context, now *store.Import) (remark string, err error) {
-	if m.release(ctx, now) == nil {
-		return "", errTaken
-	}
-	remark = fmt.Sprintf("this cluster has taken over, and keeps the sessions. If the Redis at %s is started again, it may take writes", now.Source)
-	return remark, m.finish(context.WithoutCancel(ctx), now)
+// Promote implements STANDBY PROMOTE.
+func (m *Importer) Promote(ctx context.Context, o adminapi.Options) (warning string, err error) {
+	return m.takeOver(ctx, o, false)
 }
 
-// phases are the phases of an import with what an operator can do then.
-var phases = map[store.ImportPhase]struct{ name, next string }{
-	store.ImportCopying:   {"copying", "Wait until the keys are copied. Applications go on with the Redis."},
-	store.ImportFollowing: {"following", "The cluster has everything. When applications can be moved, send IMPORT CUTOVER."},
-	store.ImportFenced:    {"cut-over", "The Redis holds up writes. Wait some seconds."},
-	store.ImportStopped:   {"stopped", "IMPORT ABORT ends the import. The Redis has all data and takes the writes."},
-	store.ImportTakenOver: {"taken over", "The cluster takes the writes. Lead applications here. The Redis must refuse writes, and cannot be reached: " +
-		"if it exists no more, IMPORT ABORT has the cluster forget it."},
-	store.ImportDone: {"done", "The cluster takes the writes. Lead applications here, and stop the Redis."},
-	store.ImportAborted: {"aborted", "The Redis has the sessions, so nobody can write here. Begin another import, or send IMPORT ABORT once more: " +
-		"then this cluster takes writes without them, and servers that cannot be reached are forgotten."},
+// Stop implements STANDBY STOP.
+func (m *Importer) Stop(ctx context.Context) error {
+	_, err := m.command(ctx, "stop a standby", false, ownership.Stop{})
+	return err
 }
 
-// lagTimeout is how long Status waits for the Redis.
-const lagTimeout = time.Second
-
-// Status reports the progress of the import. Only the master reports the connection state.
-func (m *Importer) Status(ctx context.Context) []adminapi.Pair {
-	now := m.cfg.Store.Import()
-	switch {
-	case now == nil:
-		return []adminapi.Pair{{Name: "phase", Value: "none"}}
-	case now.IsStandby():
-		return []adminapi.Pair{{Name: "phase", Value: "none"}, {Name: "next", Value: "This cluster has to do with another one: see STANDBY STATUS."}}
+// Dissolve implements STANDBY DISSOLVE.
+func (m *Importer) Dissolve(ctx context.Context) (warning string, err error) {
+	prev, err := m.command(ctx, "dissolve a pair", false, ownership.Dissolve{})
+	if err == nil && prev.Phase == ownership.Primary && !prev.Confirmed {
+		warning = "the old primary at " + prev.Peer.Addr + " was never fenced; make sure that it is not started again"
 	}
-	number := func(n int64) string { return strconv.FormatInt(n, 10) }
-	phase := phases[now.Phase]
-	if now.Phase == store.ImportFollowing && isFenced(now, now.Source) {
-		phase.name, phase.next = "taking back", "The cut-over has failed. The Redis takes writes again as soon as it can be reached."
-	}
-	list := []adminapi.Pair{
-		{Name: "phase", Value: phase.name},
-		{Name: "redis", Value: now.Source},
-		{Name: "keys-copied", Value: number(now.Keys)},
-		{Name: "offset", Value: number(now.Offset)},
-	}
-	if now.IsFollowing() && now.Phase != store.ImportStopped && m.cfg.Cluster.IsMaster() {
-		list = append(list, m.progress(ctx, now)...)
-	}
-	if now.StopReason != "" {
-		list = append(list, adminapi.Pair{Name: "trouble", Value: now.StopReason})
-	}
-	if open := openFences(now); len(open) > 0 {
-		var addrs []string
-		for _, f := range open {
-			addrs = append(addrs, f.Addr)
-		}
-		list = append(list, adminapi.Pair{Name: "refuse-writes", Value: strings.Join(addrs, " ")})
-	}
-	return append(list, adminapi.Pair{Name: "next", Value: phase.next})
+	return warning, err
 }
 
-// progress says whether there is a connection, and what the cluster lacks.
-func (m *Importer) progress(ctx context.Context, now *store.Import) (list []adminapi.Pair) {
-	if trouble := m.trouble.Load(); trouble != nil {
-		return []adminapi.Pair{{Name: "trouble", Value: *trouble}, {Name: "missing", Value: m.missing(now)}}
-	}
-	switch {
-	case now.Phase == store.ImportCopying:
-		return nil
-	case !now.Streams():
-		return []adminapi.Pair{{
-			Name: "cut-over", Value: fmt.Sprintf("nobody can write for about %v, in which all keys are read once more", m.passTakes()),
-		}}
-	}
-	behind, err := m.lagBytes(ctx, now)
-	if err != nil {
-		return []adminapi.Pair{{Name: "trouble", Value: err.Error()}}
-	}
-	return []adminapi.Pair{{Name: "bytes-behind", Value: strconv.FormatInt(behind, 10)}}
+// Fence implements STANDBY FENCE.
+func (m *Importer) Fence(ctx context.Context) error {
+	_, err := m.command(ctx, "fence the cluster", false, ownership.Fence{})
+	return err
 }
 
-// lagBytes is how much of the stream of the Redis is not applied yet, in bytes.
-func (m *Importer) lagBytes(ctx context.Context, now *store.Import) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
-	defer cancel()
-	c, err := m.server(now.Source).Connect(ctx)
-	if err != nil {
-		return 0, err
+// Unfence implements STANDBY UNFENCE.
+func (m *Importer) Unfence(ctx context.Context, o adminapi.Options) error {
+	in := m.exchanger.recent()
+	active := in != nil && in.Writable && in.Peer == m.cfg.Cluster.ID()
+	_, err := m.command(ctx, "unfence the cluster", false, ownership.Unfence{Active: active, AcceptLoss: o.AcceptLoss})
+	if errors.Is(err, ownership.ErrLoss) {
+		return fmt.Errorf("this cluster is fenced because %s, so its data may be stale. Make sure that no other cluster "+
+			"or Redis server has taken over, and repeat the command with --accept-loss (ACCEPTLOSS)", m.state().Reason)
 	}
-	defer c.Close()
-	end, err := c.End(ctx)
-	return max(0, end.Offset-max(0, m.reached.Load())), err
+	return err
 }

@@ -1,514 +1,345 @@
+// Package importer implements IMPORT and STANDBY. It drives the ownership state machine: it polls
+// the peer, commits each new state to the log, and executes the resulting actions. The decisions
+// belong to package ownership, and the data is copied by package replicator.
+// See docs/adr/0061-ownership.md.
 package importer
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/ha/mastership"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
+	"github.com/holdfast/holdfast/internal/migrate/preflight"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
-	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/migrate/replicator"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/ownership"
 )
 
-// Importer replicates from an existing Redis deployment until cutover, or from another Holdfast
-// cluster until promotion. Only the master connects to the source. Each replicated write is
-// committed together with its stream offset, so a new master resumes where the last one stopped.
-// An Importer is safe for concurrent use.
-type Importer struct {
-	otherServers
-	notify chan struct{} // there may be something to do
-	fenced chan struct{} // there may be servers that ReconcileFences has to change
-
-	starting    sync.Mutex    // held while an import is started
-	writing     sync.Mutex    // held while the record of the import changes
-	releasing   sync.Mutex    // held while the clients of the old servers are closed
-	cutoverTurn chan struct{} // has an element while somebody has the turn
-
-	scans       *scanner                           // of run; nil before the first pass
-	last        atomic.Pointer[lastPass]           // the one that ends a cut-over; nil if there is none
-	lastTook    atomic.Int64                       // how long the last whole pass took, ns
-	keysScanned atomic.Int64                       // keys that passes have scanned
-	complete    atomic.Int64                       // see store.Import.Complete; 0 if the record knows better
-	session     atomic.Pointer[context.CancelFunc] // ends the current connection
-	reached     atomic.Int64                       // everything before this offset has been applied; notReached without a connection
-	moved       wake.Signal                        // rung when reached changes
-	trouble     atomic.Pointer[string]             // why there is no connection; nil if there is one
-	informed    atomic.Int64                       // clock.Boot when the old Sentinels were asked last
+// Config holds the dependencies of an Importer. All fields are required.
+type Config struct {
+	Store    *store.Store
+	Table    *command.Table
+	Settings *config.Settings
+	Cluster  Cluster
+	Log      replicator.Log
+	Memory   replicator.Memory
+	// Streams returns the state of the replication streams that this node serves.
+	Streams func() []psyncserver.Status
+	// Server returns the address, credentials and dialer with which to connect to the peer.
+	Server func(addr string) *psyncclient.Server
+	// System returns the replicated system state, or nil before the first entry is applied.
+	System func() *store.System
+	Clock  clock.Clock
+	Logger *slog.Logger
 }
 
-// notReached is before every offset.
-const notReached = -1
+// Cluster describes the local cluster.
+type Cluster interface {
+	// ID returns the ID that the cluster was assigned at bootstrap.
+	ID() string
+	// History returns the replication ID, which changes when the cluster is recovered or restored.
+	History() string
+	// Master returns the member record of the Raft leader, if it is known.
+	Master() (store.Member, bool)
+	// NotMaster returns the error for an operation that only the master can perform.
+	NotMaster(op string) error
+}
+
+// Importer manages the cluster's relationship to its peer, which is a Redis deployment or another
+// cluster. Only the master contacts the peer. An Importer is safe for concurrent use.
+type Importer struct {
+	cfg        Config
+	replicator *replicator.Replicator
+	exchanger  exchanger
+	wake       chan struct{} // requests a round before the next one is due
+
+	turn      chan struct{}                      // held during a round or an operator's command
+	interrupt atomic.Pointer[context.CancelFunc] // ends the background round
+	commit    sync.Mutex                         // held from Step until its result is committed
+	checked   time.Duration                      // boot time of the last preflight check; guarded by turn
+
+	problem atomic.Pointer[string] // why the last background round failed; nil if it did not
+}
+
+var _ interface {
+	adminapi.Importer
+	adminapi.Standby
+	adminapi.Peer
+} = (*Importer)(nil)
 
 const (
-	// importRetry is the time between two attempts to reach the Redis.
-	importRetry = 500 * time.Millisecond
-	// copyRetry is the longest time between two attempts to copy all keys, which cost the Redis
-	// much. Each waits twice as long as the one before.
-	copyRetry = 30 * time.Second
-	// longestProblem is how many bytes of a reason the record of an import has.
-	longestProblem = 1 << 10
+	pollInterval      = time.Second
+	preflightInterval = 5 * time.Second
+	// pollTimeout limits the requests to one server during a poll. adminTimeout limits an action.
+	pollTimeout  = 1500 * time.Millisecond
+	adminTimeout = 5 * time.Second
 )
 
-// Errors of an import. Those that stop it are of type stopError.
-var (
-	errNotMaster   = mastership.ErrNotMaster
-	errNoImport    = errors.New("there is no import")
-	errImportEnded = errors.New("the import has ended")
-	errGoneOn      = errors.New("another master has gone on with the import")
-	errMeanwhile   = errors.New("a cut-over has begun, or the import has ended")
-	errIncomplete  = errors.New("the keys are not copied yet, or an earlier cut-over is not over")
-	errTaken       = errors.New("the cluster has taken over already")
-	errIsStandby   = errors.New("this cluster is a standby: see STANDBY HELP")
-)
-
-// stopError is something that cannot be taken over.
-type stopError struct{ reason string }
-
-func (e stopError) Error() string { return e.reason }
-
-// New returns an Importer. It is idle until Run and ReconcileFences are started.
+// New returns an Importer, which is idle until Run is called.
 func New(cfg Config) *Importer {
-	m := &Importer{otherServers: otherServers{&cfg}}
-	m.notify, m.fenced, m.cutoverTurn = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
-	m.reached.Store(notReached)
+	m := &Importer{cfg: cfg, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1)}
+	m.exchanger.m = m
+	m.replicator = replicator.New(replicator.Config{
+		Store: cfg.Store, Table: cfg.Table, Settings: cfg.Settings, Log: cfg.Log, Memory: cfg.Memory,
+		Server: m.server, Verify: m.verify, Clock: cfg.Clock, Logger: cfg.Logger,
+	})
 	return m
 }
 
 // Refresh must be called on every heartbeat and whenever the node's role may have changed.
 func (m *Importer) Refresh() {
-	if m.cfg.Cluster.IsMaster() {
-		now := m.cfg.Store.Import()
-		if now.IsFollowing() || now != nil && now.Phase == store.ImportTakenOver || m.due(now) {
-			wake.Notify(m.notify)
+	m.replicator.Refresh()
+	if s := m.cfg.Store.Ownership(); s != nil && s.Phase == ownership.Syncing && s.Confirmed && !m.progress().Copying {
+		wake.Notify(m.wake)
+	}
+}
+
+// Run replicates from the peer and polls it while this node is the master, until ctx is canceled.
+func (m *Importer) Run(ctx context.Context) error {
+	var replicating sync.WaitGroup
+	defer replicating.Wait()
+	replicating.Go(func() { _ = m.replicator.Run(ctx) }) // returns nil once ctx is canceled
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticker.C:
+		case <-m.wake:
 		}
-		if isOpen(now) {
-			wake.Notify(m.fenced)
+		select {
+		case m.turn <- struct{}{}:
+			m.maintain(ctx)
+			<-m.turn
+		default: // an operator's command is executing its own rounds
 		}
+	}
+}
+
+// maintain executes a background round. The caller holds the turn.
+func (m *Importer) maintain(ctx context.Context) {
+	if !m.cfg.Log.IsMaster() || m.state().Peer.Kind == ownership.None {
+		m.problem.Store(nil)
 		return
 	}
-	m.disconnect()
-	m.last.Load().end(errNotMaster)
-}
-
-// disconnect ends the current connection. The next one begins with what the log says then.
-func (m *Importer) disconnect() {
-	if end := m.session.Load(); end != nil {
-		(*end)()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	m.interrupt.Store(&cancel)
+	// No command is executing, so a promotion in progress was interrupted by a crash or a failover.
+	if _, _, err := m.step(ctx, ownership.Abandon{}, nil); err != nil {
+		return
+	}
+	c := m.round(ctx)
+	defer c.close()
+	if c.master != nil && m.state().Replicating() && m.cfg.Clock.Boot()-m.checked >= preflightInterval {
+		m.preflight(ctx, c.master)
 	}
 }
 
-// Run replicates from the source while this node is the master, until ctx is canceled.
-func (m *Importer) Run(ctx context.Context) error {
-	wait := importRetry
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-m.notify:
-		}
-		if !m.cfg.Cluster.IsMaster() {
-			continue
-		}
-		session, end := context.WithCancel(ctx)
-		m.session.Store(&end)
-		err := m.work(session)
-		end()
-		if err != nil && ctx.Err() == nil {
-			if !errors.Is(err, context.Canceled) && !errors.Is(err, errNotMaster) && !errors.Is(err, errImportEnded) {
-				m.report(err)
-			}
-			if now := m.cfg.Store.Import(); now == nil || now.Phase != store.ImportCopying {
-				wait = importRetry
-			}
-			clock.Sleep(ctx, wait)
-			wait = min(2*wait, copyRetry)
-			wake.Notify(m.notify)
-		}
+// contact is the outcome of polling the peer, and holds the connections that were opened for it.
+type contact struct {
+	peer   ownership.Peer      // with its current addresses
+	master *psyncclient.Client // nil if the peer's master was not reached
+	reach  ownership.Reach
+	event  ownership.Event // what the poll found; nil if it found nothing
+	// paired and active are as in ownership.Promote.
+	paired, active bool
+	answer         *message      // the response of a Holdfast peer
+	redis          *redisContact // nil for a Holdfast peer
+	err            error         // why the poll or an action failed
+}
+
+func (c *contact) close() {
+	if c.redis != nil {
+		c.redis.close()
+	} else if c.master != nil {
+		_ = c.master.Close()
 	}
 }
 
-// report logs why there is no connection, once for each reason.
-func (m *Importer) report(err error) {
-	text := err.Error()
-	if last := m.trouble.Swap(&text); last == nil || *last != text {
-		m.cfg.Logger.Warn("the import from "+nameOf(m.cfg.Store.Import())+" is interrupted", "err", err)
-	}
-}
-
-// work does what the phase of the import asks for.
-func (m *Importer) work(ctx context.Context) error {
-	now := m.cfg.Store.Import()
-	switch {
-	case now == nil, now.Phase == store.ImportStopped, now.Phase == store.ImportAborted, now.Phase == store.ImportDone && now.IsStandby():
-		return nil
-	case now.Phase == store.ImportDone:
-		return m.inform(ctx, now)
-	case now.Phase == store.ImportTakenOver:
-		return m.release(ctx, now)
-	}
-	act := m.follow
-	if !now.Streams() {
-		act = m.scan
-	}
-	err := act(ctx)
-	if stop, ok := errors.AsType[stopError](err); ok {
-		m.cfg.Logger.Error("the import from "+nameOf(now)+" has stopped", "err", err)
-		defer m.moved.Broadcast() // a cut-over need not wait any more
-		return m.change(ctx, func(now *store.Import) error {
-			if !now.IsFollowing() {
-				return errImportEnded
-			}
-			now.Phase, now.StopReason = store.ImportStopped, stop.reason[:min(len(stop.reason), longestProblem)]
-			return nil
-		})
-	}
-	return err
-}
-
-// nameOf is what the cluster follows, for the log.
-func nameOf(now *store.Import) string {
-	if now.IsStandby() {
-		return "another cluster"
-	}
-	return "a Redis"
-}
-
-// follow applies what the Redis sends until the connection ends.
-func (m *Importer) follow(ctx context.Context) error {
-	began := m.cfg.Log.Now() // before currentImport: a former master may lack what was written after that
-	now, err := m.currentImport(ctx)
-	if err != nil || !now.IsFollowing() {
-		return err
-	}
-	from := psyncclient.Position{Mark: now.Standby.Mark, Keys: m.keys(), Clock: began}
-	if now.Phase != store.ImportCopying {
-		from.History, from.Offset, from.DB = now.ReplicationID, now.Offset, now.DB
-	}
-	var dating sync.WaitGroup
-	defer dating.Wait()
-	ctx, end := context.WithCancel(ctx)
-	defer end()
-	link, err := m.server(now.Source).Follow(ctx, from, m.cfg.Memory.Budget())
-	if err != nil {
-		return err
-	}
-	defer link.Close()
-	defer m.reached.Store(notReached) // the next stream may be another one
-	m.trouble.Store(nil)
-	if link.Full {
-		err = m.copy(ctx, link, began)
+// round polls the peer, and executes the actions that the state machine requests. The caller holds
+// the turn, and must close the result.
+func (m *Importer) round(ctx context.Context) *contact {
+	s := m.state()
+	var c *contact
+	if s.Peer.Kind.IsRedis() {
+		c = m.pollRedis(ctx, s)
 	} else {
-		err = m.resume(ctx, now.Offset, link.Position().History)
+		c = m.exchanger.poll(ctx, s.Peer)
 	}
-	if err != nil {
+	if ctx.Err() != nil { // an interrupted poll says nothing about the peer
+		c.err = ctx.Err()
+		return c
+	}
+	c.err = errors.Join(c.err, m.reconcile(ctx, c))
+	if ctx.Err() == nil {
+		m.report(c)
+	}
+	return c
+}
+
+func (m *Importer) reconcile(ctx context.Context, c *contact) error {
+	if !m.progress().Copying {
+		if _, _, err := m.step(ctx, ownership.Synced{}, nil); err != nil {
+			return err
+		}
+	}
+	if _, _, err := m.step(ctx, ownership.Moved{Peer: c.peer}, nil); err != nil || c.event == nil {
 		return err
 	}
-	m.cfg.Logger.Info("following "+nameOf(now), "addr", now.Source, "copied", link.Full)
-	dating.Go(func() {
-		err := m.date(ctx, now.Source)
-		for !now.IsStandby() && !errors.Is(err, psyncclient.ErrNoMaster) && clock.Sleep(ctx, dateEvery) { // its connection may end alone
-			err = m.date(ctx, now.Source)
-		}
-		end() // another server may be the master there
-	})
-	applied := link.Position().Offset // by this node, as the master that it is now
-	for {
-		m.reach(link.Position().Offset)
-		link.Ack(link.Position().Offset)
-		steps, err := link.Next()
-		if errors.Is(err, psyncclient.ErrStream) {
-			return streamApplier{m}.copyAgain(ctx, err)
-		}
-		if err != nil {
-			return cmp.Or(ctx.Err(), err)
-		}
-		list := make([]importStep, len(steps))
-		for i, s := range steps {
-			list[i] = importStep{Step: s, after: applied}
-			applied = s.Offset
-		}
-		if err := (streamApplier{m}).apply(ctx, list); err != nil {
-			return err
-		}
-	}
-}
-
-// resume notes that the stream goes on from an offset, with a new identity perhaps. Steps whose
-// outcome was unknown may have been applied since the offset was read: the Redis would send them
-// once more. After the change none is on its way any more.
-func (m *Importer) resume(ctx context.Context, offset int64, history string) error {
-	return m.change(ctx, func(now *store.Import) error {
-		if now.Offset != offset || now.Phase == store.ImportCopying {
-			return errors.New("the cluster has more of the stream than it seemed")
-		}
-		now.ReplicationID = history
-		return nil
-	})
-}
-
-// currentImport is the import with the Redis that has the role of the master now.
-func (m *Importer) currentImport(ctx context.Context) (*store.Import, error) {
-	now := m.cfg.Store.Import()
-	if !now.IsFollowing() {
-		return now, nil
-	}
-	source, nodes, err := m.whereabouts(ctx, now)
-	if err != nil || source == now.Source && slices.Equal(nodes, now.Sentinel) {
-		return now, err
-	}
-	err = m.change(ctx, func(now *store.Import) error { now.Source, now.Sentinel = source, nodes; return nil })
-	return m.cfg.Store.Import(), err
-}
-
-// whereabouts is the address of the current master, and addresses that lead there.
-func (m *Importer) whereabouts(ctx context.Context, now *store.Import) (source string, nodes []string, err error) {
-	if !now.IsStandby() {
-		source, err = m.locate(ctx, now)
-		return source, now.Sentinel, err
-	}
-	other, err := m.find(ctx, now.Sentinel, now.Cluster)
-	if err != nil {
-		return "", nil, fmt.Errorf("no master answers: %w", err)
-	}
-	defer other.Close()
-	if other.lacks(now) {
-		return "", nil, errRecovered
-	}
-	return other.addr, other.nodes, standby{m}.current(ctx, other)
-}
-
-// dateEvery is how often date asks the Redis.
-const dateEvery = time.Second
-
-// date finds out again and again until when the cluster has everything, while this node follows a
-// Redis. It returns why that has ended.
-func (m *Importer) date(ctx context.Context, source string) error {
-	c, err := m.server(source).Connect(ctx)
-	if err != nil {
+	s, actions, err := m.step(ctx, c.event, nil)
+	if err != nil || len(actions) == 0 {
 		return err
 	}
-	defer c.Close()
-	other := otherCluster{Client: c}
-	for {
-		at := m.cfg.Log.Now()
-		if m.cfg.Store.Import().IsStandby() {
-			if err := other.ask(ctx, m.cfg.Log.Now); err != nil {
-				return err
-			}
-			if err := (standby{m}).current(ctx, &other); err != nil {
-				return err
-			}
-		}
-		end, err := m.awaitAll(ctx, c)
-		if err != nil {
-			return err
-		}
-		if !m.cfg.Store.Import().IsStandby() {
-			m.complete.Store(at)
-		} else if err := m.change(ctx, func(now *store.Import) error { // the operator may ask another node, when this one is lost, too
-			if !now.IsFollowing() { // it has taken over meanwhile, and has its own number of moves
-				return errImportEnded
-			}
-			now.CompleteUntil, now.Standby.Mark, now.Standby.Moves, now.Standby.ClockSkew = max(now.CompleteUntil, at), end.Mark, other.moves, max(0, other.minAhead)
-			now.Standby.Unfenced = other.tells
-			return nil
-		}); err != nil {
-			return err
-		}
-		if !clock.Sleep(ctx, dateEvery) {
-			return ctx.Err()
-		}
+	if c.redis != nil {
+		err = c.redis.execute(ctx, s, actions)
+	} else { // Drain is the only action for a Holdfast peer
+		err = m.catchUp(ctx, c.master)
 	}
-}
-
-// awaitOffset waits until everything before an offset is applied.
-func (m *Importer) awaitOffset(ctx context.Context, offset int64) error {
-	for {
-		moved := m.moved.Next()
-		if m.reached.Load() >= offset {
-			return nil
-		}
-		if now := m.cfg.Store.Import(); !now.IsFollowing() || now.Phase == store.ImportStopped {
-			return errImportEnded
-		}
-		select {
-		case <-moved:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	if err != nil || c.master == nil {
+		return err
 	}
+	mark := adminapi.StreamMark(m.cfg.Cluster.History(), m.cfg.Store.Ops())
+	_, _, err = m.step(ctx, ownership.Completed{Epoch: s.Epoch, Phase: s.Phase, Mark: mark}, nil)
+	return err
 }
 
-func (m *Importer) reach(offset int64) {
-	m.reached.Store(offset)
-	m.moved.Broadcast()
+// catchUpTimeout limits how long the peer may reject writes while its stream is drained.
+const catchUpTimeout = 3 * time.Second
+
+// catchUp waits until everything that the peer has streamed so far is applied.
+func (m *Importer) catchUp(ctx context.Context, master *psyncclient.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	return m.replicator.Drain(ctx, master)
 }
 
-// importStep is a step of the stream, or of the copy before it.
-type importStep struct {
-	psyncclient.Step
-	after int64 // the offset that the import has before the step
-	keys  int64 // copied so far; 0 leaves the number
+// state returns the current ownership state, which the caller must not modify.
+func (m *Importer) state() *ownership.State {
+	return cmp.Or(m.cfg.Store.Ownership(), &ownership.State{})
 }
 
-// execute applies steps, in order and each once. It returns how many were, before the first that
-// was not.
-func (m *Importer) execute(ctx context.Context, steps []importStep) (done int, err error) {
-	if len(steps) == 0 {
-		return 0, nil
+// step applies an event and commits the resulting state. If progress is not nil, it replaces the
+// import record in the same log entry.
+func (m *Importer) step(ctx context.Context, e ownership.Event, progress *store.Import) (*ownership.State, []ownership.Action, error) {
+	m.commit.Lock()
+	defer m.commit.Unlock()
+	prev := m.state()
+	next, actions, err := ownership.Step(*prev, e)
+	if err != nil || next == *prev {
+		return prev, actions, err
 	}
-	if err := m.awaitMemory(ctx); err != nil {
-		return 0, err
+	var effects []command.Effect
+	if prev.Replicating() && !next.Replicating() {
+		var resume func()
+		effects, resume = m.replicator.Pause(ctx)
+		defer resume()
 	}
-	m.writing.Lock()
-	defer m.writing.Unlock()
-	now := m.cfg.Store.Import()
-	if !now.IsFollowing() || now.Phase == store.ImportStopped {
-		return 0, errImportEnded
+	switch {
+	case progress != nil:
+	case next.Writable():
+		progress = &store.Import{}
+	case prev.Writable():
+		progress = &store.Import{CompleteUntil: m.exchanger.lastCurrent()}
+	case e == ownership.Stop{} && prev.Peer.Kind.IsRedis():
+		progress, effects = &store.Import{}, replicator.Flush()
 	}
-	if now.Offset != steps[0].after { // this node was not the master for a moment, and has these steps from before
-		return 0, errGoneOn
+	if err := m.replicator.Submit(ctx, command.OwnershipSet(&next, progress, effects...)); err != nil {
+		return prev, nil, err
 	}
-	ops := make([][][]byte, len(steps))
-	for i, s := range steps {
-		p := command.Progress{Offset: s.Offset, DB: s.DB, Keys: cmp.Or(s.keys, now.Keys), CompleteUntil: max(m.complete.Load(), now.CompleteUntil)}
-		ops[i] = command.ImportStep(now.Version+uint64(i), p, s.Effects...)
+	if next.Phase != prev.Phase {
+		m.cfg.Logger.Warn("ownership changed", "phase", next.Phase, "epoch", next.Epoch, "forced", next.Forced,
+			"peer", max(prev.Peer.Addr, next.Peer.Addr), "reason", next.Reason)
 	}
-	if err = m.submit(ctx, ops...); err == nil {
-		return len(steps), nil
-	}
-	if after := m.cfg.Store.Import(); after != nil { // only another master changes the record meanwhile
-		done = int(min(after.Version-now.Version, uint64(len(steps)-1)))
-	}
-	return done, err
+	m.replicator.Refresh()
+	return m.state(), actions, nil
 }
 
-// awaitMemory waits while the node is short of memory. A Redis keeps what it cannot send, for a
-// while.
-func (m *Importer) awaitMemory(ctx context.Context) error {
-	for m.cfg.Memory.Refusal() != nil {
-		m.report(errors.New("this node is short of memory: see memory-limit"))
-		if !clock.Sleep(ctx, importRetry) {
-			return ctx.Err()
-		}
+// confirm fails unless this node is still the master and s is still the current state. It proves
+// both by committing s again.
+func (m *Importer) confirm(ctx context.Context, s *ownership.State) error {
+	m.commit.Lock()
+	defer m.commit.Unlock()
+	return m.replicator.Submit(ctx, command.OwnershipSet(s, nil))
+}
+
+// progress returns the current import record, which the caller must not modify.
+func (m *Importer) progress() *store.Import { return cmp.Or(m.cfg.Store.Import(), &store.Import{}) }
+
+// server returns the connection settings for one of the peer's servers.
+func (m *Importer) server(addr string) *psyncclient.Server {
+	s := m.cfg.Server(addr)
+	s.Name = preflight.ClientNamePrefix + m.cfg.Cluster.ID()
+	return s
+}
+
+// verify returns an error unless the server is a valid source of data for this cluster.
+func (m *Importer) verify(ctx context.Context, c *psyncclient.Client) error {
+	if m.state().Peer.Kind == ownership.Holdfast {
+		return m.exchanger.verifyPrimary(ctx, c)
 	}
-	m.trouble.Store(nil)
-	return nil
-}
-
-// change has the record of the import changed. fn gets a copy of the record. It may be called
-// again, if a step from before was still on its way. Effects are executed with the change.
-func (m *Importer) change(ctx context.Context, fn func(now *store.Import) error, effects ...command.Effect) error {
-	return m.replace(ctx, func(now *store.Import) (*store.Import, error) {
-		if now == nil {
-			return nil, errNoImport
-		}
-		next := *now
-		return &next, fn(&next)
-	}, effects...)
-}
-
-// setPhase changes the phase of the import, which must be from, and what else changes with it. It
-// must not be used to end a cut-over.
-func (m *Importer) setPhase(ctx context.Context, from, to store.ImportPhase, also func(now *store.Import)) error {
-	return m.change(ctx, func(now *store.Import) error {
-		if now.Phase != from {
-			return errMeanwhile
-		}
-		now.Phase = to
-		also(now)
-		return nil
-	})
-}
-
-// finish notes that the cluster has taken over, and that nobody need hear of it any more.
-func (m *Importer) finish(ctx context.Context, now *store.Import) error {
-	return m.noteHeard(ctx, now, func(next *store.Import) { next.Phase = store.ImportDone })
-}
-
-// noteHeard changes the record with which the cluster has taken over, unless it follows another one
-// since, or has taken over again: then others must hear of that.
-func (m *Importer) noteHeard(ctx context.Context, now *store.Import, note func(next *store.Import)) error {
-	return m.change(ctx, func(next *store.Import) error {
-		if next.Phase != store.ImportTakenOver || next.Cluster != now.Cluster || next.Standby.Moves != now.Standby.Moves {
-			return errImportEnded
-		}
-		note(next)
-		return nil
-	})
-}
-
-// confirm returns an error if this node is not the master any more: only a master can change the
-// log. The state then has everything that was in the log before the call.
-func (m *Importer) confirm(ctx context.Context) error {
-	return m.change(ctx, func(*store.Import) error { return nil })
-}
-
-// replace is change for an import that begins or ends. Effects are executed with that.
-func (m *Importer) replace(ctx context.Context, fn func(now *store.Import) (*store.Import, error), effects ...command.Effect) error {
-	m.writing.Lock()
-	defer m.writing.Unlock()
-	const tries = 10
-	var err error
-	for range tries {
-		now := m.cfg.Store.Import()
-		var next *store.Import
-		if next, err = fn(now); err != nil {
-			return err
-		}
-		var change uint64
-		if now != nil {
-			change = now.Version
-		}
-		if err = m.submit(ctx, command.ImportSet(change, next, effects...)); !errors.Is(err, resp.ErrImportChanged) {
-			break
-		}
+	info, err := c.Info(ctx, "server")
+	if err == nil && isHoldfast(info) {
+		return errors.New("the source is a Holdfast cluster, not Redis")
 	}
 	return err
 }
 
-// submit has operations applied, as the master and in the name of the server itself. The error is a
-// stopError if one was refused for what it does. It waits for the outcome even if ctx ends: others
-// could come between operations that are on their way.
-func (m *Importer) submit(ctx context.Context, ops ...[][]byte) error {
-	if ctx.Err() != nil {
-		return ctx.Err()
+// preflight runs the preflight check and records its findings. If the check fails, the previous
+// findings remain in effect. The caller holds the turn.
+func (m *Importer) preflight(ctx context.Context, master *psyncclient.Client) {
+	findings, err := m.check(ctx, master)
+	if err != nil {
+		return
 	}
-	b := command.NewBatch()
-	for _, args := range ops {
-		spec := m.cfg.Table.ByName(string(args[0]))
-		b.Requests = append(b.Requests, command.Request{Call: command.Call{Spec: spec, Args: args}})
+	m.checked = m.cfg.Clock.Boot()
+	if findings != m.progress().Findings {
+		_ = m.replicator.Update(ctx, func(i *store.Import) error { i.Findings = findings; return nil })
 	}
-	m.cfg.Log.Submit(b)
-	<-b.Done()
-	for i := range b.Requests {
-		r := &b.Requests[i]
-		if !r.Reply.IsError() {
-			continue
-		}
-		err := resp.Error(r.Reply.Bytes())
-		switch {
-		case err == resp.ErrImportChanged, err == resp.ErrFenceChanged, r.Outcome == command.InDoubt, err == resp.ErrDeferred:
-			return err
-		case r.Outcome == command.Rejected && err == resp.ErrReadOnly:
-			return errNotMaster
-		}
-		return stopError{string(err)}
-	}
-	return nil
 }
 
-// logImport logs what an operator has done.
-func (m *Importer) logImport(what string, now *store.Import) {
-	m.cfg.Logger.Info(what, slog.String("redis", now.Source))
+// check runs the preflight check and returns one line per finding.
+func (m *Importer) check(ctx context.Context, master *psyncclient.Client) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	defer cancel()
+	target := preflight.Target{
+		ID: m.cfg.Cluster.ID(), Login: m.cfg.Settings.Config().MasterUser, Now: m.cfg.Log.Now,
+		Complete: m.state().Phase == ownership.Following, UsedMemory: m.cfg.Store.Used(),
+	}
+	m.cfg.Log.View(0, func(r *store.Reader) {
+		settings := r.System().Settings
+		target.MaxMemory, target.NotifyEvents = settings.MaxMemory, settings.NotifyEvents
+	})
+	for user := range m.cfg.Store.Users().All() {
+		if user.Enabled() {
+			target.Users = append(target.Users, user.Name())
+		}
+	}
+	findings, err := preflight.Check(ctx, master, target)
+	return strings.Join(findings, "\n"), err
+}
+
+// parallel calls fn concurrently for each index below n, and returns the errors by index. Servers
+// are polled concurrently because those in a lost data center only time out.
+func parallel(n int, fn func(i int) error) []error {
+	errs := make([]error, n)
+	var all sync.WaitGroup
+	for i := range n {
+		all.Go(func() { errs[i] = fn(i) })
+	}
+	all.Wait()
+	return errs
 }

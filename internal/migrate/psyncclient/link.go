@@ -56,6 +56,7 @@ type Link struct {
 
 const (
 	ackEvery = time.Second
+	partSize = 512 << 10 // approximate bytes per part of a large collection
 	// idleTimeout is how long the server may stay silent. By default, Redis sends a PING every ten
 	// seconds.
 	idleTimeout = 60 * time.Second
@@ -64,14 +65,20 @@ const (
 	valkeyVersion = "9.0.0"
 )
 
-// Follow starts replicating at the given position, falling back to a full sync if the server cannot
-// continue from there. The stream fails with ErrStream if a command or transaction is larger than
-// limit bytes. The Link acknowledges its offset every second until the caller closes it.
+// Follow connects to the server and calls Client.Follow.
 func (s *Server) Follow(ctx context.Context, from Position, limit int64) (*Link, error) {
 	c, err := s.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
+	return c.Follow(ctx, from, limit)
+}
+
+// Follow starts replicating at the given position, falling back to a full sync if the server cannot
+// continue from there. The stream fails with ErrStream if a command or transaction is larger than
+// limit bytes. The Link acknowledges its offset every second until the caller closes it. The Link
+// takes over the connection, which is closed if Follow fails.
+func (c *Client) Follow(ctx context.Context, from Position, limit int64) (*Link, error) {
 	l := &Link{client: c, at: from, known: from.Keys}
 	if err := l.handshake(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -147,7 +154,8 @@ func (l *Link) handshake(ctx context.Context) error {
 func (l *Link) Position() Position { return l.at }
 
 // Copy reads the full sync and passes every key and function library to the callback, stopping at
-// the first error. A value may be at most limit bytes long.
+// the first error. A large collection is passed in several parts; see rdb.Stream.Split. A string or
+// a part may be at most limit bytes long.
 func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
 	if err := l.client.skipLines(l.idle); err != nil {
 		return err
@@ -162,6 +170,7 @@ func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
 	}
 	mark, marked := strings.CutPrefix(size, "EOF:")
 	in := rdb.NewStream(l.client.in, limit)
+	in.Split(partSize)
 	for {
 		l.idle.Reset(idleTimeout)
 		r, err := in.Next()

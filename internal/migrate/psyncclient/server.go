@@ -20,6 +20,7 @@ import (
 type Server struct {
 	Addr           string // host:port
 	User, Password string // AUTH is skipped if Password is empty
+	Name           string // client name to announce, if the server permits it; may be empty
 	Dial           func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
@@ -33,6 +34,8 @@ func IsReply(err error) bool {
 type Client struct {
 	conn net.Conn
 	in   *bufio.Reader
+
+	replyLimit int // see SetMaxReply; 0 for the default
 }
 
 const (
@@ -50,22 +53,34 @@ func (s *Server) Connect(ctx context.Context) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{conn: conn, in: bufio.NewReaderSize(conn, bufferSize)}
+	if err = s.Authenticate(ctx, c); err == nil && s.Name != "" {
+		if _, err = c.Do(ctx, "CLIENT", "SETNAME", s.Name); IsReply(err) {
+			err = nil
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
+}
+
+// Authenticate logs in on c. It succeeds if the server requires no password.
+func (s *Server) Authenticate(ctx context.Context, c *Client) error {
 	if s.Password == "" {
-		return c, nil
+		return nil
 	}
 	login := []string{"AUTH", s.Password}
 	if s.User != "" {
 		login = []string{"AUTH", s.User, s.Password}
 	}
-	_, err = c.Do(ctx, login...)
-	replyErr, ok := errors.AsType[resp.Error](err)
-	switch {
-	case err == nil, ok && strings.Contains(string(replyErr), "without any password configured"):
-		return c, nil
-	case ok:
-		err = fmt.Errorf("authentication failed: %w", err)
+	_, err := c.Do(ctx, login...)
+	switch reply, ok := errors.AsType[resp.Error](err); {
+	case !ok:
+		return err
+	case strings.Contains(string(reply), "without any password configured"), strings.Contains(string(reply), "no password is set"):
+		return nil
 	}
-	return nil, errors.Join(err, c.Close())
+	return fmt.Errorf("authentication failed: %w", err)
 }
 
 // Close closes the connection. It may be called repeatedly, and concurrently with other methods.
@@ -100,8 +115,11 @@ func (c *Client) reply() (resp.Value, error) {
 	if err := c.skipLines(idle); err != nil {
 		return resp.None, err
 	}
-	return resp.ReadReply(c.in, maxReply)
+	return resp.ReadReply(c.in, cmp.Or(c.replyLimit, maxReply))
 }
+
+// SetMaxReply sets the size of the largest reply that the client accepts, in bytes.
+func (c *Client) SetMaxReply(bytes int64) { c.replyLimit = int(bytes) }
 
 // skipLines discards the newlines that Redis sends to a waiting replica as keepalives. Each one
 // resets the idle timer.
@@ -134,20 +152,20 @@ func (c *Client) Info(ctx context.Context, section string) (map[string]string, e
 // ErrNoMaster is returned by End if the server is not a master.
 var ErrNoMaster = errors.New("the server is not a master")
 
-// End returns the current end of the server's replication stream.
+// End returns the current end of the server's replication stream. A Holdfast node that has a stream
+// reports it regardless of its role, because a fenced cluster must still be drained.
 func (c *Client) End(ctx context.Context) (Position, error) {
 	info, err := c.Info(ctx, "replication")
 	if err != nil {
 		return Position{}, err
-	}
-	if role := info["role"]; role != "master" {
-		return Position{}, fmt.Errorf("%w: its role is %q", ErrNoMaster, role)
 	}
 	end, offset := Position{History: info["master_replid"]}, info["master_repl_offset"]
 	// On a Holdfast node, master_repl_offset refers to the Raft log, so use the stream fields
 	// instead.
 	if id, ok := info["holdfast_stream_id"]; ok {
 		end.History, offset, end.Mark = id, info["holdfast_stream_offset"], info["holdfast_stream_mark"]
+	} else if role := info["role"]; role != "master" {
+		return Position{}, fmt.Errorf("%w: its role is %q", ErrNoMaster, role)
 	}
 	end.Offset, err = strconv.ParseInt(offset, 10, 64)
 	return end, err

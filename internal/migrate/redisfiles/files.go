@@ -20,6 +20,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/holdfast/holdfast/internal/migrate/replicator"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
@@ -88,8 +89,17 @@ func (d *Data) Metadata() map[string]string { return d.metadata }
 func (d *Data) Warnings() []string { return d.warnings }
 
 // Records passes each record to the callback and stops at the first read or callback error. It may
-// be called repeatedly.
+// be called repeatedly. It skips the libraries in which a live import has recorded its epoch.
 func (d *Data) Records(ctx context.Context, do func(r *rdb.Record) error) error {
+	return d.records(ctx, func(r *rdb.Record) error {
+		if replicator.IsEpochLibrary(r.Library) {
+			return nil
+		}
+		return do(r)
+	})
+}
+
+func (d *Data) records(ctx context.Context, do func(r *rdb.Record) error) error {
 	if d.rdb == nil {
 		return d.replayed.records(ctx, do)
 	}

@@ -259,3 +259,26 @@ func TestExpensiveCommandsAreReplayed(t *testing.T) {
 		t.Errorf("%d records, %v", len(got), err)
 	}
 }
+
+func TestEpochLibrariesAreSkipped(t *testing.T) {
+	library := func(name string) string {
+		return fmt.Sprintf("#!lua name=%s\nredis.register_function('%[1]s', function() end)", name)
+	}
+	var dump strings.Builder
+	var aof []byte
+	f := rdb.NewFile(&dump, true, false)
+	for _, name := range []string{"holdfast_epoch_3", "app"} {
+		f.Library(library(name))
+		aof = resp.AppendRequest(aof, "FUNCTION", "LOAD", library(name))
+	}
+	if err := f.Finish(); err != nil {
+		t.Fatal(err)
+	}
+	files := map[string]string{"dump.rdb": dump.String(), "appendonly.aof": string(aof)}
+	dir := writeFiles(t, files)
+	for name := range files {
+		if got, _, err := read(t, filepath.Join(dir, name)); !slices.Equal(got, []string{library("app")}) {
+			t.Errorf("%s: got %q (%v)", name, got, err)
+		}
+	}
+}

@@ -32,7 +32,7 @@ var metrics = []metric{
 	{"redis_rdb_last_bgsave_duration_sec", "Duration of the last snapshot, or -1 if there has been none.", gauge, func(s *sample) float64 { return float64(s.saves.LastSeconds) }},
 	{"redis_rdb_changes_since_last_save", "Commands applied since the last snapshot.", gauge, func(s *sample) float64 { return float64(s.saves.Changes) }},
 
-	{"holdfast_leader", "1 if this node serves as master.", gauge, func(s *sample) float64 { return boolValue(s.role.Master) }},
+	{"holdfast_leader", "1 if this node is the master of its cluster, even if that cluster is a standby or is fenced.", gauge, func(s *sample) float64 { return boolValue(s.role.Master) }},
 	{"holdfast_ready", "1 once the node has caught up after startup.", gauge, func(s *sample) float64 { return boolValue(s.view.Ready) }},
 	{"holdfast_quorum", "1 while this node is in contact with a quorum and, if it is the master, can replicate log entries to a quorum.", gauge, func(s *sample) float64 { return boolValue(s.view.Quorum && !s.view.Local.Blocked) }},
 	{"holdfast_voters", "Number of voting members.", gauge, func(s *sample) float64 { return float64(len(s.view.Voters)) }},
@@ -47,8 +47,10 @@ var metrics = []metric{
 	{"holdfast_clock_correction_seconds", "Median of the voters' wall clocks minus cluster time; 0 until enough voters have reported their clocks.", gauge, func(s *sample) float64 { return s.steering.Ahead.Seconds() }},
 	{"holdfast_clock_steps_total", "Number of times that this node, as master, adjusted cluster time by more than one second to match a majority of wall clocks.", counter, func(s *sample) float64 { return float64(s.fsm.Steps) }},
 
-	{"holdfast_standby_behind_seconds", "Replication lag of this standby behind its primary cluster; -1 during the initial sync, and 0 if this cluster is not a standby.", gauge, func(s *sample) float64 { return s.standbyLag() }},
-	{"holdfast_fenced", "1 while this cluster is rejecting writes because another cluster has taken over.", gauge, func(s *sample) float64 { return boolValue(s.m.cfg.Store.Fence().IsActive()) }},
+	{"holdfast_standby_behind_seconds", "Replication lag behind the primary cluster or the source of a live import; -1 during a full sync, and 0 if this cluster is not replicating.", gauge, func(s *sample) float64 { return s.standbyLag() }},
+	{"holdfast_fenced", "1 while this cluster is fenced or is rolling back to Redis, and so rejects reads and writes.", gauge, func(s *sample) float64 { return boolValue(s.fenced()) }},
+	{"holdfast_peer_problem", "1 while an import or a standby pair needs attention: the peer is unreachable, rejects the login or is not fenced yet, or replication has halted. Only the master detects all of these.", gauge, func(s *sample) float64 { return boolValue(s.m.ownership().HasProblem()) }},
+	{"holdfast_preflight_findings", "Number of preflight findings that block a cutover or promotion.", gauge, func(s *sample) float64 { return s.findings() }},
 
 	{"holdfast_raft_term", "Current Raft term of this node.", gauge, func(s *sample) float64 { return float64(s.raft.Term) }},
 	{"holdfast_election_timeout_seconds", "Configured election-timeout.", gauge, func(s *sample) float64 { return s.m.cfg.Settings.Config().ElectionTimeout.Seconds() }},
@@ -123,7 +125,7 @@ var families = []family{
 		"role", "redis_version", "redis_mode", "maxmemory_policy", "tcp_port", "run_id", "holdfast_version", "node_id", "cluster_id",
 	}, func(s *sample, send func(float64, ...string)) {
 		c := s.m.cfg.Settings.Config()
-		send(1, roleName(s.role.Master), command.RedisVersion, "standalone", c.MaxMemoryPolicy, strconv.Itoa(c.Port),
+		send(1, roleName(s.role.Master && s.m.cfg.Store.Ownership().Writable()), command.RedisVersion, "standalone", c.MaxMemoryPolicy, strconv.Itoa(c.Port),
 			s.m.cfg.Members.Self().RunID, s.m.cfg.Members.Self().Version, s.view.Self, s.view.Cluster)
 	}},
 	{"holdfast_backup_restorable_timestamp_seconds", "Newest instant that the backups can restore, in seconds since the Unix epoch; 0 if none is known. Present only on the master, and only if backup-to is set.", nil, func(s *sample, send func(float64, ...string)) {

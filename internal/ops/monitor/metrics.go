@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/forward"
-	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
@@ -63,14 +62,26 @@ func (s *sample) skew() float64 {
 }
 
 func (s *sample) standbyLag() float64 {
-	switch at := s.m.cfg.Importer.Role(); {
-	case at == nil || at.Role != status.Follower:
-		return 0
-	case at.Behind == nil:
+	switch o := s.m.ownership(); {
+	case o != nil && o.Behind != nil:
+		return float64(*o.Behind) / 1000
+	case s.m.cfg.Store.Ownership().Replicating():
 		return -1
 	default:
-		return float64(*at.Behind) / 1000
+		return 0
 	}
+}
+
+func (s *sample) fenced() bool {
+	state := s.m.cfg.Store.Ownership()
+	return !state.Writable() && !state.Replicating()
+}
+
+func (s *sample) findings() float64 {
+	if o := s.m.ownership(); o != nil {
+		return float64(len(o.Findings))
+	}
+	return 0
 }
 
 type metric struct {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/consensus/crashloop"
@@ -102,7 +103,8 @@ func (m *Monitor) SetServers(s Servers) { m.servers = s }
 // ErrNotReady is returned when the node fails its readiness check.
 var ErrNotReady = errors.New("the node has not caught up with the cluster")
 
-// Ready returns nil if this node can serve clients.
+// Ready returns nil if this node has caught up with a working cluster. It ignores the ownership
+// state, because a node of a fenced cluster has still started successfully.
 func (m *Monitor) Ready(context.Context) error {
 	switch v := m.cfg.Raft.View(); {
 	case !v.Ready, m.cfg.Store.Users() == nil, m.cfg.Store.Unloaded():
@@ -115,13 +117,26 @@ func (m *Monitor) Ready(context.Context) error {
 	return nil
 }
 
-// VerifyMaster returns nil if this node is confirmed to be the master after the call starts.
+// Readable returns nil if this node is ready and its cluster lets clients read keys.
+func (m *Monitor) Readable(ctx context.Context) error {
+	if err := m.Ready(ctx); err != nil {
+		return err
+	}
+	return command.CheckReadable(m.cfg.Store.Ownership())
+}
+
+// VerifyMaster returns nil if this node is confirmed to be the master after the call starts, and
+// its cluster accepts writes.
 func (m *Monitor) VerifyMaster(ctx context.Context) error {
 	if !m.cfg.Roles.Role().Master || m.cfg.Raft.Confirm(ctx) != nil {
 		return mastership.ErrNotMaster
 	}
-	return nil
+	return command.CheckWritable(m.cfg.Store.Ownership())
 }
+
+// PeerLinkUp reports whether nothing is known to be wrong between the cluster and its peer. Only
+// the master knows of all problems.
+func (m *Monitor) PeerLinkUp() bool { return !m.ownership().HasProblem() }
 
 // ErrStuck is returned when the node fails its liveness check.
 var ErrStuck = errors.New("the node has stopped refreshing its cluster view")

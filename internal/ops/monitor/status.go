@@ -34,8 +34,9 @@ type outageReason struct {
 
 // response is the status that a node reports to its peers.
 type response struct {
-	Node    status.Node
-	Masters []status.Change
+	Node      status.Node
+	Masters   []status.Change
+	Ownership *status.Ownership
 }
 
 func (m *Monitor) recentMasters() []status.Change {
@@ -163,12 +164,7 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 		}
 	}
 	wg.Wait()
-	for i, a := range responses {
-		if a != nil {
-			c.Nodes[i] = mergeNode(c.Nodes[i], a.Node)
-			c.Masters = status.Merge(c.Masters, a.Masters)
-		}
-	}
+	merge(c, responses)
 	furthest := uint64(0)
 	for i := range c.Nodes {
 		furthest = max(furthest, c.Nodes[i].Applied)
@@ -184,6 +180,27 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 	return c
 }
 
+// merge adds the other nodes' responses, which are in the order of c.Nodes, to the local view.
+func merge(c *status.Cluster, responses []*response) {
+	c.MasterUnchecked = c.Master != "" && c.Master != c.ReportedBy
+	for i, r := range responses {
+		if r == nil {
+			continue
+		}
+		c.Nodes[i] = mergeNode(c.Nodes[i], r.Node)
+		c.Masters = status.Merge(c.Masters, r.Masters)
+		if c.Nodes[i].ID == c.Master { // the local state may be stale, and lacks the peer's problems
+			c.Ownership, c.MasterUnchecked = r.Ownership, false
+		}
+	}
+}
+
+// ownership returns this node's view of the ownership state, or nil if the cluster never had a
+// peer.
+func (m *Monitor) ownership() *status.Ownership {
+	return status.DescribeOwnership(m.cfg.Store.Ownership(), m.cfg.Store.Import(), m.cfg.Importer.Problem(), m.cfg.FSM.Now())
+}
+
 func mergeNode(seen, reported status.Node) status.Node {
 	reported.ID, reported.Role, reported.Votes, reported.Responding, reported.SilentMillis = seen.ID, seen.Role, seen.Votes, seen.Responding, seen.SilentMillis
 	reported.Address, reported.Version = seen.Address, seen.Version
@@ -193,14 +210,13 @@ func mergeNode(seen, reported status.Node) status.Node {
 // localView returns the cluster status without querying any peer.
 func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 	self := m.selfStatus()
-	c := &status.Cluster{ReportedBy: v.Self, ID: v.Cluster, Waiting: v.Local.Waiting, Master: v.Leader, Quorum: v.Quorum, Masters: self.Masters}
+	c := &status.Cluster{ReportedBy: v.Self, ID: v.Cluster, Waiting: v.Local.Waiting, Master: v.Leader, Quorum: v.Quorum, Masters: self.Masters, Ownership: self.Ownership}
 	if m.cfg.FSM.TimeKnown() {
 		c.At = m.cfg.FSM.Now()
 	}
 	if since := m.cfg.Roles.State().MasterlessSince; v.Leader == "" && since != 0 {
 		c.NoMasterMillis = (m.cfg.Clock.Boot() - since).Milliseconds()
 	}
-	c.Standby = m.cfg.Importer.Role()
 	members := v.Members
 	if len(members) == 0 {
 		members = []cluster.Member{{ID: v.Self, Voter: true}} // Raft is not running yet
@@ -231,7 +247,7 @@ func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 
 func (m *Monitor) selfStatus() *response {
 	v, disk := m.cfg.Raft.View(), m.cfg.Raft.Stats().Disk
-	s := &response{Masters: m.recentMasters(), Node: status.Node{
+	s := &response{Masters: m.recentMasters(), Ownership: m.ownership(), Node: status.Node{
 		Ready: v.Ready && !m.cfg.Store.Unloaded(), Applied: m.cfg.FSM.Applied(),
 		Health: status.Health{Low: disk.Low, Blocked: v.Local.Blocked, Differs: m.cfg.Digests.Stats().Differs, Paused: m.cfg.CrashLoop.PausedBefore()},
 	}}
@@ -289,6 +305,8 @@ func (m *Monitor) rejection(diskFull, diskShort bool) string {
 		return status.RefusesKeys
 	case memory != nil:
 		return status.RefusesMemory
+	case m.servers.Data.WritesPaused():
+		return status.RefusesPaused
 	}
 	return ""
 }

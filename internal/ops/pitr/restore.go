@@ -105,12 +105,25 @@ func (o Offline) Restore(ctx context.Context, c *datadir.Options, p Target, with
 	if err != nil {
 		return "", err
 	}
-	return p.logReport(r) + p.keyReport(r, "Restored", keys, r.Withheld()) + fmt.Sprintf(`
+	report = p.logReport(r) + p.keyReport(r, "Restored", keys, r.Withheld()) + fmt.Sprintf(`
 %s now holds node %s as a single-node cluster. Start this node, then empty the data directories of
 all other nodes and start them. Nodes that set "peers" do not join automatically: add each with
 RAFT ADD ID HOST:PORT, using its raft-port.
-`, c.Dir, c.NodeID), nil
+`, c.Dir, c.NodeID)
+	if r.Fenced() {
+		report += fencedNotice
+	}
+	return report, nil
 }
+
+const fencedNotice = `
+The restored cluster is fenced and rejects reads and writes, because the original took part in an
+import or a standby pair, and another server may have newer data. Once the node is running:
+  - If another cluster is the primary, make this one its standby:
+      holdfast standby start --from HOST:PORT --discard
+  - If no other cluster or Redis server has taken over, or this is a test copy, release the fence:
+      holdfast standby unfence --accept-loss
+`
 
 // A history is a source of snapshots and log entries: a node's files or a backup.
 type history interface {

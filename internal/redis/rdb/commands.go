@@ -19,7 +19,8 @@ func (r *Record) Kind() Kind {
 // Commands calls the given function with each command needed to recreate the key or load the
 // library. It must not be called for an unsupported value. A single RESTORE with REPLACE is usually
 // enough. A large collection needs further commands that add the remaining elements. If any command
-// fails, the whole sequence must be executed again.
+// fails, the whole sequence must be executed again. The commands for a Continued record only add
+// elements.
 //
 // maxSize is the size of the largest element that the server accepts. Commands returns ErrTooLarge
 // for a larger element, ErrFormat for a corrupt value, or the callback's error. The callback may
@@ -32,7 +33,7 @@ func (r *Record) Commands(maxSize int64, do func(args [][]byte) error) error {
 	if err != nil {
 		return err
 	}
-	c := commands{record: r, kind: in.Kind(), do: do}
+	c := commands{record: r, kind: in.Kind(), do: do, started: r.Continued}
 	for e := range in.Elements() {
 		if int64(len(e.Name)) > maxSize || int64(len(e.Value)) > maxSize {
 			return ErrTooLarge

@@ -27,6 +27,10 @@ type Record struct {
 	Payload     []byte
 	Unsupported string
 
+	// Continued and More are set if the record holds only part of a collection; see Stream.Split.
+	// They indicate that other parts of the key precede and follow the record, respectively.
+	Continued, More bool
+
 	Library   []byte   // source code of a function library; if set, all other fields are empty
 	Unchanged []uint64 // fingerprints of omitted keys; if set, all other fields are empty
 }
@@ -40,6 +44,9 @@ type Stream struct {
 	maxSize int64
 	aux     map[string]string
 	err     error // error from the last call to Next
+
+	partSize int // see Split
+	rest     remainder
 }
 
 // NewStream returns a Stream for the given reader. The Stream never consumes bytes past the end of
@@ -143,6 +150,9 @@ func (s *Stream) readHeader() error {
 }
 
 func (s *Stream) next() (Record, error) {
+	if s.rest.count > 0 {
+		return s.readPart()
+	}
 	r := Record{}
 	for {
 		switch code := s.in.byte(); code {
@@ -201,6 +211,10 @@ func (s *Stream) readKeyValue(code byte, r Record) (Record, error) {
 	if r.Unsupported != "" {
 		s.in.skipLayout(layout)
 		return r, s.in.err
+	}
+	if head, item, ok := strings.Cut(layout, "("); ok && s.partSize > 0 {
+		s.beginParts(r, code, head, strings.TrimSuffix(item, ")"))
+		return s.readPart()
 	}
 	value, fits := s.in.capture(s.maxSize, func() { s.in.skipLayout(layout) })
 	if !fits {

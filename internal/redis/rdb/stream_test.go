@@ -258,20 +258,22 @@ func FuzzStream(f *testing.F) {
 		f.Add(append([]byte("REDIS0012"), whole[i:]...))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
+		const overhead = 1 + 8 + 9 + 10 // type code, earliest expire time, count and footer
 		s := stream(b)
+		s.Split(len(b) % 4)
 		for {
 			r, err := s.Next()
 			if err != nil {
 				return
 			}
-			if len(r.Payload) > sizeLimit+11 || len(r.Key) > sizeLimit || len(r.Library) > sizeLimit {
+			if len(r.Payload) > sizeLimit+overhead || len(r.Key) > sizeLimit || len(r.Library) > sizeLimit {
 				t.Fatalf("record too large: key %d bytes, payload %d bytes", len(r.Key), len(r.Payload))
 			}
 			if r.Unsupported != "" {
 				continue
 			}
 			_ = r.Commands(sizeLimit, func(args [][]byte) error {
-				if len(args) < 4 {
+				if len(args) < 3 {
 					t.Fatalf("too few arguments: %q", args)
 				}
 				return nil

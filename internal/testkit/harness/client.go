@@ -107,9 +107,9 @@ func PipelineOnMaster(t testing.TB, c *testkit.Cluster, commands ...[]string) (r
 		if replies, err = client.Pipeline(commands...); err != nil {
 			return err
 		}
-		role, err := client.Do("ROLE")
-		if err == nil {
-			err = testkit.Check(string(role.Elems[0].Text) == "master", "role is %s", role.Elems[0].Text)
+		reply, err := client.Do("INFO", "replication")
+		if info := testkit.ParseInfo(string(reply.Text)); err == nil {
+			err = testkit.Check(info["role"] == "master" || info["holdfast_leader"] == "1", "role is %s", info["role"])
 		}
 		return errors.Join(append(ReplyErrors(replies), err)...)
 	})

@@ -190,7 +190,7 @@ func TimeRestart(t testing.TB, n *testkit.Node, timeout time.Duration) time.Dura
 		}
 		fields := testkit.ParseInfo(string(info.Text))
 		status := fields["master_link_status"]
-		return testkit.Check(status == "up" || fields["role"] == "master", "master_link_status:%s", status)
+		return testkit.Check(status == "up" || fields["role"] == "master" || fields["holdfast_leader"] == "1", "master_link_status:%s", status)
 	})
 	return testkit.Now() - started
 }

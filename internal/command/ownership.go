@@ -1,0 +1,102 @@
+package command
+
+import (
+	"strconv"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/ownership"
+)
+
+const ownershipSetName = "ownershipset"
+
+// CheckWritable returns an error if the ownership state does not let clients write.
+func CheckWritable(s *ownership.State) error {
+	switch {
+	case s.Writable():
+		return nil
+	case !s.Replicating():
+		return resp.Fenced(s.Peer.Addr)
+	case s.Peer.Kind.IsRedis():
+		return resp.ErrImporting
+	}
+	return resp.StandbyOf(s.Peer.Addr)
+}
+
+// CheckReadable returns an error if the ownership state does not let clients read keys.
+func CheckReadable(s *ownership.State) error {
+	switch {
+	case s.Readable():
+		return nil
+	case s.Replicating():
+		return resp.ErrSyncing
+	}
+	return resp.ErrFencedRead
+}
+
+// checkReadable returns an error if c, a read command, may not see the keys in ownership state s.
+// The caller must take s from the view that the command reads, which orders the read relative to
+// the log entry that fences the cluster.
+func (c *Call) checkReadable(s *ownership.State) error {
+	if s.Readable() || c.User == "" || c.Spec.Has(FlagNotReadOnly) {
+		return nil
+	}
+	return CheckReadable(s)
+}
+
+// OwnershipSet returns the arguments for the operation that applies effects and replaces the
+// ownership record, provided that the record's version still is next.Version. If progress is not
+// nil, it replaces the import record, which invalidates all import operations in flight.
+func OwnershipSet(next *ownership.State, progress *store.Import, effects ...Effect) [][]byte {
+	return appendEffects([][]byte{
+		[]byte(ownershipSetName), strconv.AppendUint(nil, next.Version, 10), []byte(next.Encode()), []byte(progress.Encode()),
+	}, effects)
+}
+
+func ownershipSet(sc *ScriptContext, args [][]byte) resp.Value {
+	next, err := ownership.Parse(string(args[2]))
+	progress, importErr := store.ParseImport(string(args[3]))
+	if err != nil || importErr != nil || next == nil || progress == nil && sc.r.Import() == nil {
+		return resp.Err(resp.ErrSyntax)
+	}
+	current := sc.r.Ownership()
+	if current == nil {
+		current = &ownership.State{}
+	}
+	switch {
+	case string(args[1]) != strconv.FormatUint(current.Version, 10):
+		return resp.Err(resp.ErrImportChanged)
+	case current.Writable() && next.Replicating() && sc.hasData(): // a client may just have written
+		return resp.Err(resp.ErrImportNotEmpty)
+	}
+	if err := sc.applyEffects(args[4:]); err != nil {
+		return resp.Err(err)
+	}
+	next.Version, next.Since = current.Version+1, current.Since
+	if next.Writable() != current.Writable() {
+		next.Since = sc.r.Now()
+	}
+	sc.tx.SetOwnership(next)
+	if progress != nil {
+		progress.Version = 1
+		if old := sc.r.Import(); old != nil {
+			progress.Version = old.Version + importVersionGap
+		}
+		sc.tx.SetImport(progress)
+	}
+	return resp.OK
+}
+
+// importVersionGap separates the versions of a new import record from those of the previous one.
+// It exceeds the number of steps that can be in flight, each of which expects the next version.
+const importVersionGap = 1 << 32
+
+// hasData reports whether the store has any keys or function libraries.
+func (sc *ScriptContext) hasData() bool {
+	for db := range sc.r.Databases() {
+		if sc.r.Select(db); sc.r.Len() > 0 {
+			return true
+		}
+	}
+	return sc.r.Scripts().Len(store.ScriptLibrary) > 0
+}

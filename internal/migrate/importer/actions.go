@@ -1,0 +1,394 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/store/ownership"
+)
+
+// A Redis master rejects writes while it has fewer replicas than min-replicas-to-write, so the
+// fence is a value that no server reaches. These spellings of the directives work in all versions.
+const (
+	minReplicas   = "min-slaves-to-write"
+	maxLag        = "min-slaves-max-lag"
+	fenceReplicas = "1000"
+)
+
+// fenceLag returns the min-replicas-max-lag of this cluster's fences. Any positive value works, so
+// it is derived from the cluster ID and shows who set a fence.
+func (m *Importer) fenceLag() string {
+	const base = 1_000_000_000
+	return strconv.Itoa(base + int(crc32.ChecksumIEEE([]byte(m.cfg.Cluster.ID()))%base))
+}
+
+// redisServer is an element of ownership.Peer.Servers: a server that a cutover fences, and the
+// settings to restore when the fence is lifted.
+type redisServer struct{ addr, replicas, lag string }
+
+// unfencedServer returns a server with Redis's default settings.
+func unfencedServer(addr string) redisServer { return redisServer{addr, "0", "10"} }
+
+func (s redisServer) String() string { return s.addr + "," + s.replicas + "," + s.lag }
+
+func serversOf(peer ownership.Peer) (list []redisServer) {
+	for _, text := range peer.Servers.Elements() {
+		if f := strings.Split(text, ","); len(f) == 3 {
+			list = append(list, redisServer{f[0], f[1], f[2]})
+		}
+	}
+	return list
+}
+
+func isServer(peer ownership.Peer, addr string) bool {
+	return slices.ContainsFunc(serversOf(peer), func(s redisServer) bool { return s.addr == addr })
+}
+
+// heldServer is a connection over which a server's fence may be changed.
+type heldServer struct {
+	*psyncclient.Client
+	redisServer
+}
+
+// execute executes actions in order, and stops at the first one that fails on the master.
+func (r *redisContact) execute(ctx context.Context, s *ownership.State, actions []ownership.Action) error {
+	for _, a := range actions {
+		if a != ownership.Redirect && a != ownership.Advertise && r.held == nil {
+			if err := r.hold(ctx, s); err != nil {
+				return err
+			}
+		}
+		if err := r.executeOne(ctx, s, a); err != nil {
+			return err
+		}
+	}
+	// A replica or a Sentinel that is down must not block a change of owner. It only delays the
+	// last step, because the cluster has to remember the server until its fence is lifted.
+	if !slices.Contains(actions, ownership.UnfenceRedis) {
+		return nil
+	}
+	return errors.Join(r.incomplete...)
+}
+
+func (r *redisContact) executeOne(ctx context.Context, s *ownership.State, a ownership.Action) error {
+	if a != ownership.Drain && a != ownership.Reverse { // these take as long as they make progress
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, adminTimeout)
+		defer cancel()
+	}
+	switch a {
+	case ownership.Drain:
+		return r.drain(ctx, s)
+	case ownership.WriteEpoch:
+		return r.writeEpoch(ctx, s)
+	case ownership.FenceRedis:
+		return r.fence(ctx, s)
+	case ownership.CheckEpoch:
+		return r.checkEpoch(ctx, s)
+	case ownership.UnfenceRedis:
+		return r.unfence(ctx, s)
+	case ownership.Reverse:
+		return r.reverse(ctx, s)
+	case ownership.Detach:
+		return r.detach(ctx)
+	case ownership.Redirect, ownership.Advertise:
+		return r.redirect(ctx, s, a)
+	case ownership.Disconnect:
+		return r.disconnect(ctx, s)
+	}
+	return nil
+}
+
+// hold opens a connection to the master, followed by one to each other server that can be reached.
+// It closes the connections that earlier masters of this cluster have held, and then confirms that
+// this node is still the master. A deposed master can therefore never undo a later one's actions.
+func (r *redisContact) hold(ctx context.Context, s *ownership.State) error {
+	servers := serversOf(s.Peer)
+	master := unfencedServer(r.addr)
+	if i := slices.IndexFunc(servers, func(s redisServer) bool { return s.addr == r.addr }); i >= 0 {
+		master = servers[i]
+		servers = slices.Delete(servers, i, i+1)
+	}
+	servers = slices.Insert(servers, 0, master)
+	clients := make([]*psyncclient.Client, len(servers))
+	errs := parallel(len(servers), func(i int) (err error) {
+		clients[i], err = r.m.connectExclusively(ctx, servers[i].addr, s.Peer.Limits&ownership.NoFence == 0)
+		return err
+	})
+	for i, c := range clients {
+		if errs[i] == nil {
+			r.held = append(r.held, heldServer{c, servers[i]})
+		} else {
+			errs[i] = fmt.Errorf("%s: %w", servers[i].addr, errs[i])
+			r.incomplete = append(r.incomplete, errs[i])
+		}
+	}
+	if err := errors.Join(r.incomplete...); err != nil && (errs[0] != nil || s.Phase == ownership.Promoting && s.Peer.Kind == ownership.RedisCluster) {
+		return err
+	}
+	return r.m.confirm(ctx, s)
+}
+
+// connectExclusively connects to a server. If exclusive is set, it also closes the connections that
+// this cluster has previously opened in the same way.
+func (m *Importer) connectExclusively(ctx context.Context, addr string, exclusive bool) (*psyncclient.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	server := m.server(addr)
+	server.Name = "holdfast-cutover-" + m.cfg.Cluster.ID()
+	c, err := server.Connect(ctx)
+	if err != nil || !exclusive {
+		return c, err
+	}
+	list, err := c.Do(ctx, "CLIENT", "LIST")
+	for line := range strings.Lines(string(list.Bytes())) {
+		if id, _, _ := strings.Cut(strings.TrimPrefix(line, "id="), " "); err == nil && strings.Contains(line, " name="+server.Name+" ") {
+			_, err = c.Do(ctx, "CLIENT", "KILL", "ID", id) // Redis skips the calling connection
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
+}
+
+// pauseMillis is how long Redis delays writes during a cutover. It exceeds catchUpTimeout, so that
+// clients see a delay rather than errors.
+const pauseMillis = "4000"
+
+// fence fences the replicas first, so that a Sentinel failover cannot produce a writable master.
+func (r *redisContact) fence(ctx context.Context, s *ownership.State) error {
+	if s.Peer.Limits&ownership.NoFence != 0 {
+		return nil
+	}
+	for i, h := range slices.Backward(r.held) {
+		if i == 0 && s.Phase == ownership.Promoting && !s.Forced && s.Peer.Kind.Streams() {
+			if _, err := h.Do(ctx, "CLIENT", "PAUSE", pauseMillis, "WRITE"); err != nil {
+				return err
+			}
+			if err := r.m.catchUp(ctx, h.Client); err != nil {
+				return err
+			}
+		}
+		if err := r.configure(ctx, h, fenceReplicas, r.m.fenceLag(), "accept"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// unfence lifts the fences, the master's last.
+func (r *redisContact) unfence(ctx context.Context, s *ownership.State) error {
+	if s.Peer.Limits&ownership.NoFence != 0 {
+		return nil
+	}
+	fenced := map[string]bool{}
+	for _, h := range r.held {
+		now, err := readSettings(ctx, h.Client, h.addr)
+		if err != nil {
+			return fmt.Errorf("%s: %w", h.addr, err)
+		}
+		fenced[h.addr] = now.replicas == fenceReplicas || now.lag == r.m.fenceLag() // possibly half set
+	}
+	// A cluster records its epoch before it sets a fence, so this check covers all fences above.
+	if s.Peer.Limits&ownership.NoEpoch == 0 {
+		if _, holder, err := r.readEpoch(ctx, r.held[0].Client); err != nil || holder == ownership.HeldByOther {
+			return cmp.Or(err, errors.New("another cluster is taking over from the Redis server"))
+		}
+	}
+	for _, h := range slices.Backward(r.held) {
+		var err error
+		if fenced[h.addr] {
+			err = r.configure(ctx, h, h.replicas, h.lag, "reject")
+		} else { // an interrupted attempt may have lifted the fence without saving the change
+			err = r.save(ctx, h, h.replicas, "reject")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return unpause(ctx, r.held[0].Client)
+}
+
+// configure sets the two directives of the fence and saves them. The lag comes last, because a lag
+// without the fence means that an operator has lifted it.
+func (r *redisContact) configure(ctx context.Context, h heldServer, replicas, lag, afterRestart string) error {
+	for _, setting := range [][2]string{{minReplicas, replicas}, {maxLag, lag}} {
+		if _, err := h.Do(ctx, "CONFIG", "SET", setting[0], setting[1]); err != nil {
+			return fmt.Errorf("%s: %w", h.addr, err)
+		}
+	}
+	return r.save(ctx, h, replicas, afterRestart)
+}
+
+// save rewrites a server's config file. If the server cannot, save records a warning. afterRestart
+// is what the server may then do with writes.
+func (r *redisContact) save(ctx context.Context, h heldServer, replicas, afterRestart string) error {
+	_, err := h.Do(ctx, "CONFIG", "REWRITE")
+	if !psyncclient.IsReply(err) {
+		return err
+	}
+	r.m.cfg.Logger.Warn("CONFIG REWRITE failed on a Redis server", "addr", h.addr, "min-replicas-to-write", replicas, "err", err)
+	r.warnings = append(r.warnings, fmt.Sprintf(
+		"CONFIG REWRITE failed on %s (%v), so it may %s writes after a restart: set min-replicas-to-write %s in its configuration",
+		h.addr, err, afterRestart, replicas))
+	return nil
+}
+
+// unpause ends CLIENT PAUSE. Redis before 6.2 lacks the command, and is never paused.
+func unpause(ctx context.Context, c *psyncclient.Client) error {
+	if _, err := c.Do(ctx, "CLIENT", "UNPAUSE"); !psyncclient.IsReply(err) {
+		return err
+	}
+	return nil
+}
+
+// drain waits for the master's last writes, and checks that it has remained the master.
+func (r *redisContact) drain(ctx context.Context, s *ownership.State) error {
+	if !s.Peer.Kind.Streams() {
+		return r.m.replicator.Drain(ctx, nil)
+	}
+	if err := r.m.catchUp(ctx, r.held[0].Client); err != nil {
+		return err
+	}
+	for _, h := range r.held[1:] {
+		if info, err := h.Info(ctx, "replication"); err != nil || upstreamOf(info) == "" {
+			return cmp.Or(err, fmt.Errorf("the Redis server at %s has become a master", h.addr))
+		}
+	}
+	return nil
+}
+
+func (r *redisContact) disconnect(ctx context.Context, s *ownership.State) error {
+	if s.Peer.Limits&ownership.NoFence != 0 {
+		return nil
+	}
+	for _, h := range r.held {
+		for _, kind := range []string{"normal", "pubsub"} {
+			if _, err := h.Do(ctx, "CLIENT", "KILL", "TYPE", kind); err != nil {
+				return fmt.Errorf("%s: %w", h.addr, err)
+			}
+		}
+	}
+	return unpause(ctx, r.held[0].Client)
+}
+
+const (
+	// reverseStall is how long Redis may make no progress as a replica.
+	reverseStall = 15 * time.Second
+	reversePoll  = 10 * time.Millisecond
+)
+
+// reverse makes the master a replica of this node, and waits until it has caught up. While the
+// cluster is still serving, reverse also waits for the master's own replicas. Until their full sync
+// they have the data from before the cutover, which a Sentinel failover would bring back.
+func (r *redisContact) reverse(ctx context.Context, s *ownership.State) error {
+	if err := r.replicateFromSelf(ctx, r.held[0].Client); err != nil {
+		return err
+	}
+	if err := r.awaitReplica(ctx, r.held[0]); err != nil || !s.Owner {
+		return err
+	}
+	for _, h := range r.held[1:] {
+		if err := r.awaitReplica(ctx, h); err != nil {
+			return err
+		}
+	}
+	// A replica ignores maxmemory, but Redis would evict keys or reject writes once it is a master.
+	info, err := r.held[0].Info(ctx, "memory")
+	if limit := number(info["maxmemory"]); limit > 0 && number(info["used_memory"]) > limit {
+		return fmt.Errorf("the data exceeds the maxmemory of the Redis server at %s; raise that limit", r.addr)
+	}
+	return err
+}
+
+// awaitReplica waits until a server has every write that this node had applied when the server's
+// link came up.
+func (r *redisContact) awaitReplica(ctx context.Context, h heldServer) error {
+	var target psyncserver.Status
+	last, progressed := "", r.m.cfg.Clock.Boot()
+	for clock.Sleep(ctx, reversePoll) {
+		info, err := h.Info(ctx, "replication")
+		if err != nil {
+			return fmt.Errorf("%s: %w", h.addr, err)
+		}
+		if up := info["master_link_status"] == "up"; up && target.ID != info["master_replid"] {
+			target = r.m.stream(info["master_replid"])
+		}
+		if target.ID != "" && target.ID == info["master_replid"] && number(info["slave_repl_offset"]) >= target.Offset {
+			if target.Lost {
+				r.warnings = append(r.warnings, "hash field TTLs were not transferred, so those fields will not expire in Redis")
+			}
+			return nil
+		}
+		now := r.m.cfg.Clock.Boot()
+		if info["master_sync_in_progress"] == "1" || info["slave_repl_offset"] != last {
+			last, progressed = info["slave_repl_offset"], now
+		}
+		if now-progressed > reverseStall {
+			return fmt.Errorf("the Redis server at %s is not replicating from this cluster; "+
+				"check its log, and its replicaof, masteruser, masterauth and tls-replication settings", h.addr)
+		}
+	}
+	return ctx.Err()
+}
+
+// detach makes the master stop replicating. Writes stay paused until unfence has saved the server's
+// configuration, because a restart would otherwise turn it into a replica again and discard them.
+func (r *redisContact) detach(ctx context.Context) error {
+	if _, err := r.held[0].Do(ctx, "CLIENT", "PAUSE", pauseMillis, "WRITE"); err != nil {
+		return err
+	}
+	_, err := r.held[0].Do(ctx, "REPLICAOF", "NO", "ONE")
+	return err
+}
+
+// replicateFromSelf sends REPLICAOF. A Redis master often has no masterauth; if this cluster
+// requires a password, Redis then gets the credentials that the cluster's own nodes would use.
+func (r *redisContact) replicateFromSelf(ctx context.Context, c *psyncclient.Client) error {
+	self, ok := r.m.cfg.Cluster.Master()
+	if !ok {
+		return errNoMaster
+	}
+	auth, err := c.Setting(ctx, "masterauth")
+	if err != nil {
+		return err
+	}
+	anyone := r.m.cfg.Store.Users().Find("default")
+	open := anyone != nil && anyone.Enabled() && anyone.NoPass() // AUTH would then fail
+	if login := r.m.cfg.Settings.Config(); auth == "" && !open && login.NodePassword() != "" {
+		user, password := login.MasterUser, login.NodePassword()
+		if login.RequirePass != "" {
+			user, password = "", login.RequirePass
+		}
+		if _, err := c.Do(ctx, "CONFIG", "SET", "masteruser", user, "masterauth", password); err != nil {
+			return err
+		}
+	}
+	if secure, _ := c.Setting(ctx, "tls-replication"); secure == "yes" { // absent if built without TLS
+		port, _ := r.m.cfg.Settings.Config().AdvertisedTLS()
+		self.DataPort = cmp.Or(port, self.DataPort)
+	}
+	_, err = c.Do(ctx, "REPLICAOF", self.DataHost, strconv.Itoa(self.DataPort))
+	return err
+}
+
+// stream returns the state of this node's replication stream with the given ID, or the zero Status.
+func (m *Importer) stream(id string) psyncserver.Status {
+	for _, s := range m.cfg.Streams() {
+		if s.ID == id {
+			return s
+		}
+	}
+	return psyncserver.Status{}
+}

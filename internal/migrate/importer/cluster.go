@@ -1,0 +1,288 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/ownership"
+)
+
+// exchanger exchanges claims with another cluster. It is safe for concurrent use.
+type exchanger struct {
+	m     *Importer
+	heard atomic.Pointer[message] // the last message from a cluster that is paired with this one
+}
+
+// message is the request and the response of STANDBY EXCHANGE, encoded as JSON.
+type message struct {
+	ownership.Claim
+	Cluster     string   `json:"cluster"` // the sender's ID
+	Nodes       []string `json:"nodes"`   // the sender's data addresses, with the master first
+	Replicating bool     `json:"replicating"`
+	Mark        string   `json:"mark"`   // see ownership.State.Mark
+	AgeMillis   int64    `json:"age-ms"` // how long Claim.Writable has had its current value
+
+	received time.Duration // boot time
+}
+
+const (
+	maxMessageBytes = 8 << 10
+	maxTokenBytes   = 128 // of a cluster ID or a mark
+	maxEpoch        = 1 << 48
+
+	// redirect is the prefix of a replica's reply to STANDBY EXCHANGE. It is followed by the
+	// address of the master.
+	redirect    = "REDIRECT "
+	errNoMaster = resp.Error("MASTERDOWN the cluster has no master")
+)
+
+var errMessage = errors.New("malformed STANDBY EXCHANGE message")
+
+func (x *exchanger) encodeMessage() []byte {
+	s := x.m.state()
+	out := message{
+		Claim: s.Claim(), Cluster: x.m.cfg.Cluster.ID(), Nodes: x.m.members(), Replicating: s.Replicating(),
+		Mark: s.Mark, AgeMillis: max(0, x.m.cfg.Log.Now()-s.Since),
+	}
+	out.Nodes = out.Nodes[:min(len(out.Nodes), adminapi.MaxNodes)]
+	text, _ := json.Marshal(out) // cannot fail for these types
+	return text
+}
+
+// decodeMessage decodes and validates a message.
+func decodeMessage(text []byte) (*message, error) {
+	in := &message{}
+	if len(text) > maxMessageBytes || json.Unmarshal(text, in) != nil {
+		return nil, errMessage
+	}
+	validNodes := len(in.Nodes) > 0 && len(in.Nodes) <= adminapi.MaxNodes &&
+		!slices.ContainsFunc(in.Nodes, func(addr string) bool { return !adminapi.ValidAddr(addr) })
+	validTokens := in.Cluster != "" && isToken(in.Cluster) && isToken(in.Peer) && isToken(in.Mark)
+	if !validNodes || !validTokens || in.Epoch > maxEpoch || in.AgeMillis < 0 {
+		return nil, errMessage
+	}
+	return in, nil
+}
+
+// isToken reports whether text may be a cluster ID or a mark.
+func isToken(text string) bool {
+	return len(text) <= maxTokenBytes && strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
+}
+
+func (in *message) sender() ownership.Peer {
+	return ownership.Peer{Kind: ownership.Holdfast, ID: in.Cluster, Addr: in.Nodes[0], Nodes: ownership.ListOf(in.Nodes...)}
+}
+
+// parseMessage decodes a message, and records it for recent if it concerns this cluster. A former
+// standby keeps sending messages, which must not be mistaken for those of its successor.
+func (x *exchanger) parseMessage(text []byte) (*message, error) {
+	in, err := decodeMessage(text)
+	switch self, peer := x.m.cfg.Cluster.ID(), x.m.state().Peer.ID; {
+	case err != nil:
+		return nil, err
+	case in.Cluster == self:
+		return nil, errors.New("both clusters have the same ID: they are the same cluster, or one was restored from the other's backup")
+	case in.Cluster == peer, in.Peer == self && (peer == "" || in.Writable):
+		in.received = x.m.cfg.Clock.Boot()
+		x.heard.Store(in)
+	}
+	return in, nil
+}
+
+// Exchange implements STANDBY EXCHANGE: it applies another cluster's claim, and returns this
+// cluster's claim once the result is committed.
+func (m *Importer) Exchange(ctx context.Context, request []byte) ([]byte, error) {
+	if !m.cfg.Log.IsMaster() {
+		if master, ok := m.cfg.Cluster.Master(); ok {
+			return nil, resp.Error(redirect + dataAddr(&master))
+		}
+		return nil, errNoMaster
+	}
+	in, err := m.exchanger.parseMessage(request)
+	if err != nil {
+		return nil, err
+	}
+	if _, _, err := m.step(ctx, ownership.Heard{Claim: in.Claim, From: in.sender(), Self: m.cfg.Cluster.ID()}, nil); err != nil {
+		return nil, errNoMaster
+	}
+	return m.exchanger.encodeMessage(), nil
+}
+
+// exchange sends this cluster's claim on a connection and returns the response.
+func (x *exchanger) exchange(ctx context.Context, c *psyncclient.Client) (*message, error) {
+	reply, err := c.Do(ctx, "STANDBY", "EXCHANGE", string(x.encodeMessage()))
+	if err != nil {
+		return nil, err
+	}
+	return x.parseMessage(reply.Bytes())
+}
+
+// errReplaced means that the peer's nodes were bootstrapped again, or that their addresses were
+// reassigned.
+var errReplaced = errors.New("a different cluster is running at this address")
+
+// verifyPrimary returns an error unless the server is the master of this cluster's primary.
+func (x *exchanger) verifyPrimary(ctx context.Context, c *psyncclient.Client) error {
+	in, err := x.exchange(ctx, c)
+	switch s := x.m.state(); {
+	case err != nil:
+		return err
+	case in.Cluster != s.Peer.ID:
+		return errReplaced
+	case in.Peer != x.m.cfg.Cluster.ID():
+		return errors.New("the primary is no longer paired with this cluster")
+	case in.Replicating:
+		return errors.New("the primary is itself a standby")
+	case in.Epoch > s.Epoch, in.Epoch == s.Epoch && in.Owner == s.Owner: // the next round handles it
+		return errors.New("the primary has changed the ownership epoch")
+	}
+	return nil
+}
+
+// answer is the response of another cluster's master.
+type answer struct {
+	*message
+	addr   string
+	client *psyncclient.Client
+}
+
+// poll exchanges claims with the peer's master.
+func (x *exchanger) poll(ctx context.Context, peer ownership.Peer) *contact {
+	a, reach, err := x.findMaster(ctx, peer)
+	c := &contact{peer: peer, reach: reach, err: err}
+	if err != nil {
+		return c
+	}
+	nodes := peer.Nodes.Elements()
+	for _, addr := range a.Nodes {
+		if !slices.Contains(nodes, addr) {
+			nodes = append(nodes, addr)
+		}
+	}
+	c.peer.ID, c.peer.Addr = a.Cluster, a.addr
+	c.peer.Nodes = ownership.ListOf(nodes[max(0, len(nodes)-adminapi.MaxNodes):]...)
+	self := x.m.cfg.Cluster.ID()
+	c.master, c.event = a.client, ownership.Heard{Claim: a.Claim, From: c.peer, Self: self}
+	c.paired = a.Peer == self && !a.Replicating
+	c.active = a.Writable || a.Peer != "" && a.Peer != self
+	c.answer = a.message
+	return c
+}
+
+// findMaster tries the last known master, and then all other nodes. If peer.ID is empty, any
+// cluster is accepted. The caller must close the answer's client.
+func (x *exchanger) findMaster(ctx context.Context, peer ownership.Peer) (*answer, ownership.Reach, error) {
+	first, firstErr := x.askNode(ctx, peer.Addr, peer.ID)
+	if firstErr == nil {
+		return first, ownership.Reached, nil
+	}
+	others := slices.DeleteFunc(peer.Nodes.Elements(), func(addr string) bool { return addr == peer.Addr })
+	answers := make([]*answer, len(others))
+	errs := parallel(len(others), func(i int) (err error) {
+		answers[i], err = x.askNode(ctx, others[i], peer.ID)
+		return err
+	})
+	if answers = slices.DeleteFunc(answers, func(a *answer) bool { return a == nil }); len(answers) > 0 {
+		for _, extra := range answers[1:] {
+			_ = extra.client.Close()
+		}
+		return answers[0], ownership.Reached, nil
+	}
+	errs = append(errs, firstErr)
+	if i := slices.IndexFunc(errs, isRefusal); i >= 0 {
+		return nil, ownership.Denied, errs[i]
+	}
+	return nil, ownership.Unreachable, fmt.Errorf("no master responds: %w", firstErr)
+}
+
+// askNode exchanges claims with the node at addr, or with the master to which it redirects.
+func (x *exchanger) askNode(ctx context.Context, addr, id string) (*answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	for redirected := false; ; redirected = true {
+		c, err := x.m.server(addr).Connect(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", addr, err)
+		}
+		in, err := x.exchange(ctx, c)
+		if err == nil && id != "" && in.Cluster != id {
+			err = errReplaced
+		}
+		if err == nil {
+			return &answer{in, addr, c}, nil
+		}
+		_ = c.Close()
+		master, ok := strings.CutPrefix(err.Error(), redirect)
+		if !ok || redirected || master == addr || !adminapi.ValidAddr(master) {
+			return nil, fmt.Errorf("%s: %w", addr, err)
+		}
+		addr = master
+	}
+}
+
+// isRefusal reports whether err shows that a server is running and may be serving clients, although
+// it does not accept this cluster's password, permissions or certificate.
+func isRefusal(err error) bool {
+	if reply, ok := errors.AsType[resp.Error](err); ok {
+		// These replies also come from the survivors of a cluster that has lost its majority.
+		code, _, _ := strings.Cut(string(reply), " ")
+		return code != "LOADING" && code != "MASTERDOWN" && code+" " != redirect
+	}
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	op, ok := errors.AsType[*net.OpError](err)
+	return untrusted || ok && op.Op == "remote error" // a TLS alert
+}
+
+// lastCurrent returns the latest cluster time at which no other cluster is known to have accepted
+// writes. It is in the past if the peer was promoted while the clusters could not communicate.
+func (x *exchanger) lastCurrent() int64 {
+	now := x.m.cfg.Log.Now()
+	if in := x.recent(); in != nil && in.Writable {
+		return max(1, now-in.AgeMillis-pollTimeout.Milliseconds())
+	}
+	return now
+}
+
+// maxSilence is how long the peer cluster may stay silent before that is reported as a problem.
+const maxSilence = 5 * time.Second
+
+// recent returns the last message from the current or former peer, or nil if it is older than
+// maxSilence.
+func (x *exchanger) recent() *message {
+	if in := x.heard.Load(); in != nil && x.m.cfg.Clock.Boot()-in.received < maxSilence {
+		return in
+	}
+	return nil
+}
+
+// members returns the data addresses of this cluster's nodes, with the master first.
+func (m *Importer) members() (list []string) {
+	master, known := m.cfg.Cluster.Master()
+	if known {
+		list = append(list, dataAddr(&master))
+	}
+	members := cmp.Or(m.cfg.System(), &store.System{}).Members
+	for _, id := range slices.Sorted(maps.Keys(members)) {
+		if member := members[id]; id != master.ID {
+			list = append(list, dataAddr(&member))
+		}
+	}
+	return list
+}
+
+func dataAddr(m *store.Member) string { return net.JoinHostPort(m.DataHost, strconv.Itoa(m.DataPort)) }

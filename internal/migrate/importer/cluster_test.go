@@ -1,0 +1,69 @@
+package importer
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"reflect"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/store/ownership"
+)
+
+// An accepted message survives encoding, and results in an ownership state that can be stored.
+func FuzzDecodeMessage(f *testing.F) {
+	f.Add([]byte(`{"cluster":"b","peer":"a","epoch":1,"joining":true,"nodes":["h:1","[::1]:2"]}`))
+	f.Add([]byte(`{"cluster":"b","peer":"a","epoch":7,"owner":true,"writable":true,"mark":"0a-7","age-ms":5,"nodes":["h:1"]}`))
+	f.Add([]byte(`{"cluster":"b","peer":"a","epoch":18446744073709551615,"joining":true,"nodes":["h:1"]}`))
+	f.Add([]byte(`{"cluster":"b","nodes":["h h:1"]}`))
+	f.Add([]byte(`null`))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		in, err := decodeMessage(text)
+		if err != nil {
+			return
+		}
+		encoded, _ := json.Marshal(in)
+		if again, err := decodeMessage(encoded); err != nil || !reflect.DeepEqual(again, in) {
+			t.Fatalf("%+v was decoded as %+v (%v)", in, again, err)
+		}
+		from := in.sender()
+		if !slices.Equal(from.Nodes.Elements(), in.Nodes) {
+			t.Fatalf("the nodes %q were recorded as %q", in.Nodes, from.Nodes)
+		}
+		s, _, err := ownership.Step(ownership.State{}, ownership.Heard{Claim: in.Claim, From: from, Self: "a"})
+		if err != nil || s.Epoch > maxEpoch {
+			t.Fatalf("the message led to %+v (%v)", s, err)
+		}
+		if _, err := ownership.Parse(s.Encode()); err != nil {
+			t.Fatalf("%+v cannot be stored: %v", s, err)
+		}
+	})
+}
+
+type namedCluster struct{ Cluster }
+
+func (namedCluster) ID() string { return "a" }
+
+// P8: nodes in a lost data center only time out, so polling them in turn would delay a promotion.
+func TestPeerNodesArePolledConcurrently(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hang := func(ctx context.Context, _, _ string) (net.Conn, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		m := &Importer{cfg: Config{
+			Cluster: namedCluster{},
+			Server:  func(addr string) *psyncclient.Server { return &psyncclient.Server{Addr: addr, Dial: hang} },
+		}}
+		start := time.Now()
+		_, reach, err := (&exchanger{m: m}).findMaster(t.Context(), ownership.Peer{Addr: "h:1", Nodes: "h:1 h:2 h:3 h:4 h:5"})
+		if took := time.Since(start); reach != ownership.Unreachable || !errors.Is(err, context.DeadlineExceeded) || took > 2*pollTimeout {
+			t.Errorf("findMaster returned %v and %v after %v", reach, err, took)
+		}
+	})
+}

@@ -1,0 +1,250 @@
+package node
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/ha/status"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/ownership"
+)
+
+// absentPeer is a cluster that never responds, so the ownership state changes only if a test sets
+// it.
+var absentPeer = ownership.Peer{Kind: ownership.Holdfast, ID: "peer", Addr: "127.0.0.1:1", Nodes: "127.0.0.1:1"}
+
+// setPhase commits an ownership state with the given phase, and waits until all nodes have applied
+// it.
+func setPhase(tb testing.TB, all []*member, phase ownership.Phase) {
+	tb.Helper()
+	n := waitMaster(tb, all...).node
+	next := ownership.State{Phase: phase, Epoch: 1, Owner: phase == ownership.Primary, Confirmed: true, Reason: "of a test", Peer: absentPeer}
+	if current := n.state.Ownership(); current != nil {
+		next.Version = current.Version
+	}
+	args := command.OwnershipSet(&next, &store.Import{Copying: phase == ownership.Syncing})
+	b := command.NewBatch()
+	b.Requests = append(b.Requests, command.Request{Call: command.Call{Spec: n.table.ByName(string(args[0])), Args: args}})
+	n.proposer.Submit(b)
+	if <-b.Done(); b.Requests[0].Reply.IsError() {
+		tb.Fatalf("set phase %v: %s", phase, b.Requests[0].Reply.Bytes())
+	}
+	// Also wait for a later entry, by which time the nodes have reacted to the change.
+	waitMaster(tb, all...).dial().MustDo(tb, "PUBLISH", "unused", "")
+	index := n.fsm.Applied()
+	for _, m := range all {
+		testkit.Eventually(tb, soon, "the phase is applied", func() error {
+			return testkit.Check(m.node.fsm.Applied() >= index, "%s is behind", m.cfg.NodeID)
+		})
+	}
+}
+
+// replyText returns the reply to the last of the pipelined commands, which may be an error.
+func replyText(tb testing.TB, c *testkit.Client, lines ...string) string {
+	tb.Helper()
+	var commands [][]string
+	for _, line := range lines {
+		commands = append(commands, strings.Fields(line))
+	}
+	replies, err := c.Pipeline(commands...)
+	if err != nil {
+		tb.Fatalf("%q: %v", lines, err)
+	}
+	return replies[len(replies)-1].String()
+}
+
+// P1: A cluster whose keys are incomplete or stale serves them by no route.
+func TestUnreadableClusterServesNoKeys(t *testing.T) {
+	t.Parallel()
+	withStableMaster(t, func(t testing.TB, times []string) {
+		forward := []string{"replica-mode", "forward"}
+		all := trio(t, map[string][]string{"n1": forward, "n2": forward}, times...)
+		waitMaster(t, all...).dial().MustDo(t, "SET", "k", "secret")
+		for _, c := range []struct {
+			phase ownership.Phase
+			want  string
+		}{{ownership.Fenced, "MASTERDOWN"}, {ownership.Syncing, "LOADING"}, {ownership.Following, "secret"}} {
+			setPhase(t, all, c.phase)
+			for _, m := range all {
+				conn := m.dial()
+				for _, pipeline := range [][]string{
+					{"GET k"},
+					{"PUBLISH c m", "GET k"},
+					{"MULTI", "GET k", "EXEC"},
+					{"MULTI", "PUBLISH c m", "GET k", "EXEC"},
+					{"EVAL return(redis.call('GET','k')) 0"},
+					{"EVAL_RO return(redis.call('GET','k')) 0"},
+					{"CLIENT TRACKING ON", "GET k"},
+				} {
+					if got := replyText(t, conn, pipeline...); !strings.Contains(got, c.want) {
+						t.Errorf("%v, %s: %q = %s, want %s", c.phase, m.cfg.NodeID, pipeline, got, c.want)
+					}
+				}
+				conn.MustDo(t, "FUNCTION", "LIST")
+			}
+		}
+	})
+}
+
+func httpStatus(tb testing.TB, m *member, path string) int {
+	tb.Helper()
+	r, err := http.Get("http://" + testkit.Loopback(m.cfg.MetricsPort) + path)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	defer r.Body.Close()
+	return r.StatusCode
+}
+
+// checkNoMaster fails the test if m, a node of a cluster that rejects writes, advertises a master.
+func checkNoMaster(tb testing.TB, m, master *member) {
+	tb.Helper()
+	want := master.data()
+	if m == master {
+		want = absentPeer.Addr
+	}
+	conn, info := m.dial(), m.info()
+	role := conn.MustDo(tb, "ROLE").Elems
+	if got := info["master_host"] + ":" + info["master_port"]; info["role"] != "slave" || string(role[0].Text) != "slave" || got != want {
+		tb.Errorf("%s is a %s of %s with ROLE %v, want a replica of %s", m.cfg.NodeID, info["role"], got, role, want)
+	}
+	if got := info["holdfast_leader"]; (got == "1") != (m == master) {
+		tb.Errorf("%s: holdfast_leader:%s", m.cfg.NodeID, got)
+	}
+	if got := replyText(tb, conn, "HELLO"); !strings.Contains(got, "replica") {
+		tb.Errorf("%s: HELLO = %s", m.cfg.NodeID, got)
+	}
+	if addr, err := masterOf(m.sentinel()); err == nil {
+		tb.Errorf("the Sentinel port of %s names %s", m.cfg.NodeID, addr)
+	}
+	sentinel := testkit.MustDial(tb, m.sentinel())
+	for _, query := range []string{"SENTINEL MASTERS", "SENTINEL REPLICAS " + testkit.MasterName, "INFO sentinel"} {
+		if got := replyText(tb, sentinel, query); strings.Contains(got, "127.0.0.1") {
+			tb.Errorf("%s: %s = %s", m.cfg.NodeID, query, got)
+		}
+	}
+	if addr := m.node.cluster.MasterAddr(false); addr != "" {
+		tb.Errorf("%s directs Redis Cluster clients to %s", m.cfg.NodeID, addr)
+	}
+}
+
+// P3: A cluster that rejects writes advertises no master, and announces one when it takes over.
+func TestOnlyWritableClusterAdvertisesMaster(t *testing.T) {
+	t.Parallel()
+	withStableMaster(t, func(t testing.TB, times []string) {
+		all := trio(t, nil, times...)
+		master := waitMaster(t, all...)
+		var subscribers []*testkit.Client
+		for _, m := range all {
+			subscribers = append(subscribers, testkit.MustDial(t, m.sentinel()))
+			subscribers[len(subscribers)-1].MustDo(t, "SUBSCRIBE", "+switch-master")
+		}
+		for _, phase := range []ownership.Phase{ownership.Fenced, ownership.Following} {
+			setPhase(t, all, phase)
+			for _, m := range all {
+				checkNoMaster(t, m, master)
+				ready := map[bool]int{false: 503, true: 200}[phase == ownership.Following]
+				for path, want := range map[string]int{"/healthz": 200, "/readyz": ready, "/leader": 503} {
+					if got := httpStatus(t, m, path); got != want {
+						t.Errorf("%v, %s: %s = %d, want %d", phase, m.cfg.NodeID, path, got, want)
+					}
+				}
+				if err := m.node.status.Ready(t.Context()); err != nil {
+					t.Errorf("%v, %s: a supervisor would keep waiting for startup: %v", phase, m.cfg.NodeID, err)
+				}
+				if got := m.node.status.Cluster(t.Context()).Verdict; got.Level == status.Healthy {
+					t.Errorf("%v, %s: status is %+v", phase, m.cfg.NodeID, got)
+				}
+			}
+		}
+		setPhase(t, all, ownership.Primary)
+		want := fmt.Sprintf("%s 127.0.0.1 1 127.0.0.1 %d", testkit.MasterName, master.cfg.Port)
+		for _, s := range subscribers {
+			if got, err := s.Read(); err != nil || !strings.Contains(got.String(), want) {
+				t.Errorf("got %v, %v; want the event %q", got, err, want)
+			}
+		}
+		if got := httpStatus(t, master, "/leader"); got != 200 {
+			t.Errorf("/leader = %d after the promotion", got)
+		}
+	})
+}
+
+// Applications are disconnected whenever they lose the right to write or to read. Replicas, the
+// peer and operators stay connected.
+func TestFenceDisconnectsOnlyApplications(t *testing.T) {
+	t.Parallel()
+	clusterPort := testkit.Ports(t)
+	m := single(t, "cluster-client-port", itoa(clusterPort))
+	connect := func(line string) *testkit.Client {
+		c := m.dial()
+		replyText(t, c, line)
+		return c
+	}
+	kept := []*testkit.Client{connect("CLIENT SETNAME holdfast-peer-x"), connect("STANDBY UNFENCE nosuch"), connect("IMPORT CUTOVER nosuch")}
+	blocked := m.dial()
+	if err := blocked.Send("BLPOP", "list", "0"); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, soon, "BLPOP blocks", func() error { return testkit.Check(m.node.state.WaiterCount() == 1, "no waiter") })
+	applications := []*testkit.Client{blocked}
+	for _, phase := range []ownership.Phase{ownership.Following, ownership.Fenced} {
+		ofCluster := testkit.MustDial(t, testkit.Loopback(clusterPort))
+		ofCluster.MustDo(t, "PING")
+		applications = append(applications, ofCluster, connect("GET k"), connect("MULTI"), connect("SUBSCRIBE c"), connect("CLIENT TRACKING ON"))
+		setPhase(t, []*member{m}, phase)
+		for i, c := range applications {
+			if err := c.WaitClosed(soon); err != nil {
+				t.Errorf("%v: application %d: %v", phase, i, err)
+			}
+		}
+		for _, c := range kept {
+			c.MustDo(t, "PING")
+		}
+		applications = nil
+	}
+	if got := replyText(t, testkit.MustDial(t, testkit.Loopback(clusterPort)), "CLUSTER GETKEYSINSLOT 0 1"); !strings.Contains(got, "MASTERDOWN") {
+		t.Errorf("CLUSTER GETKEYSINSLOT = %s", got)
+	}
+}
+
+// A rollback and a promotion both need the data of a cluster that is already fenced.
+func TestFencedClusterFeedsReplicas(t *testing.T) {
+	t.Parallel()
+	m := single(t)
+	fill := []string{"MSET", "k", "secret"}
+	for i := range 2000 { // enough keys for KEYS to use a frozen view
+		fill = append(fill, itoa(i), "")
+	}
+	m.dial().MustDo(t, fill...)
+	replicate := func() {
+		redis := testkit.MustDial(t, testkit.StartRedis(t, "--replicaof", "127.0.0.1", itoa(m.cfg.Port)).Addr())
+		testkit.Eventually(t, soon, "Redis has the data", func() error {
+			got := replyText(t, redis, "GET k")
+			return testkit.Check(strings.Contains(got, "secret"), "GET = %s", got)
+		})
+	}
+	replicate()
+	setPhase(t, []*member{m}, ownership.Fenced)
+	replicate()
+	if info := m.info(); info["redis_replicas"] != "2" || info["sync_full"] != "2" || info["sync_partial_ok"] != "0" {
+		t.Errorf("want two replicas that never reconnected, got %v", info)
+	}
+	if got := replyText(t, m.dial(), "KEYS k"); !strings.Contains(got, "MASTERDOWN") {
+		t.Errorf("KEYS = %s", got)
+	}
+}
+
+func TestStatusReportsClientPause(t *testing.T) {
+	t.Parallel()
+	m := single(t)
+	m.dial().MustDo(t, "CLIENT", "PAUSE", "3600000", "WRITE")
+	testkit.Eventually(t, soon, "status reports the pause", func() error {
+		got := m.node.status.Cluster(t.Context()).Verdict
+		return testkit.Check(strings.HasPrefix(got.Advice, "WRITES PAUSED"), "got %+v", got)
+	})
+}

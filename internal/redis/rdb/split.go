@@ -1,0 +1,54 @@
+package rdb
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+)
+
+// Split makes Next return a large collection as consecutive records of about partSize encoded bytes
+// each, so that the Stream's size limit applies to each part instead of the whole collection. Every
+// part is a valid payload; see Record.Continued. If a part is unsupported, it is the key's last
+// one. A collection that is encoded as a single string, such as a listpack, is never split.
+func (s *Stream) Split(partSize int) { s.partSize = partSize }
+
+// remainder describes the unread part of a collection.
+type remainder struct {
+	record Record // the next part, without its payload
+	code   byte
+	head   []byte // the bytes that precede the item count
+	item   string // layout of an item, which is an element or a quicklist node
+	count  uint64 // number of unread items
+}
+
+// beginParts reads a collection up to its first item. head and item are layouts.
+func (s *Stream) beginParts(r Record, code byte, head, item string) {
+	prefix, _ := s.in.capture(s.maxSize, func() { s.in.skipLayout(head) }) // at most 8 bytes
+	s.rest = remainder{record: r, code: code, head: bytes.Clone(prefix), item: item}
+	s.rest.count = s.in.length()
+}
+
+func (s *Stream) readPart() (r Record, err error) {
+	rest, n := &s.rest, uint64(0)
+	items, fits := s.in.capture(s.maxSize, func() {
+		// Once the size limit is exceeded, skip all remaining items.
+		for ; n < rest.count && s.in.err == nil && (len(s.in.captured) < s.partSize || s.in.budget < 0); n++ {
+			s.in.skipLayout(rest.item)
+		}
+	})
+	rest.count -= n
+	r = rest.record
+	if r.More = rest.count > 0; r.More {
+		rest.record.Key, rest.record.Continued = bytes.Clone(r.Key), true
+	}
+	if !fits {
+		r.Unsupported = fmt.Sprintf(tooLargeFormat, s.maxSize)
+	}
+	if !fits || s.in.err != nil {
+		return r, s.in.err
+	}
+	w := Writer{b: slices.Clip(rest.head)}
+	w.length(n)
+	r.Payload, err = newPayload(rest.code, append(w.b, items...), s.maxSize)
+	return r, err
+}

@@ -1,0 +1,66 @@
+package respserver
+
+import (
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/store/ownership"
+)
+
+// This file derives the role that clients see, and the fate of their connections, from the
+// cluster's ownership state. Package command rejects the reads and writes.
+
+func (s *Server) ownership() *ownership.State {
+	if s.cfg.Ownership == nil {
+		return nil
+	}
+	return s.cfg.Ownership()
+}
+
+// reportedRole returns the role that ROLE, INFO and HELLO show, and the state from which it was
+// derived. The master of a cluster that rejects writes is reported as a replica of the cluster's
+// peer, so that no client or proxy selects it. leader is true on the master in either case.
+func (l *localState) reportedRole() (r Role, leader bool, state *ownership.State) {
+	r = l.confirmedRole()
+	state = l.srv.ownership() // after the confirmation, so that it includes any committed fence
+	if !r.Master || state.Writable() {
+		return r, r.Master, state
+	}
+	host, port, _ := net.SplitHostPort(state.Peer.Addr) // empty if there is no peer
+	r = Role{MasterHost: host, Loading: state.Phase == ownership.Syncing, HandingOver: r.HandingOver}
+	r.MasterPort, _ = strconv.Atoi(port)
+	r.LinkUp = state.Replicating() && (l.srv.cfg.PeerLinkUp == nil || l.srv.cfg.PeerLinkUp())
+	return r, true, state
+}
+
+// OwnershipChanged must be called after each log entry or snapshot that changes the ownership
+// state. If the cluster has stopped accepting writes or reads, it closes the connections of
+// applications, so that they look for the master again and drop their client-side caches. Commands
+// in flight are answered first. OwnershipChanged does not block.
+func (s *Server) OwnershipChanged(prev, cur *ownership.State) {
+	lostWrites, lostReads := prev.Writable() && !cur.Writable(), prev.Readable() && !cur.Readable()
+	if !lostWrites && !lostReads {
+		return
+	}
+	for _, c := range s.clients() {
+		if !c.info.survivesFence() {
+			c.lc.closeLingering()
+		}
+	}
+}
+
+// survivesFence reports whether the connection belongs to a replica, the peer or an operator, which
+// need it to complete the change of ownership.
+func (k *clientInfo) survivesFence() bool {
+	name := k.attrs().name
+	return k.psync.Load() != nil || k.managesPeer.Load() ||
+		strings.HasPrefix(name, "holdfast-peer-") || strings.HasPrefix(name, "holdfast-cutover-")
+}
+
+// managesPeer reports whether s is a subcommand of IMPORT or STANDBY.
+func managesPeer(s *command.Spec) bool {
+	container, _, _ := strings.Cut(s.FullName(), "|")
+	return container == "import" || container == "standby"
+}

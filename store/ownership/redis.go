@@ -1,0 +1,115 @@
+package ownership
+
+// Redis does not take part in the protocol. The cluster polls it, and brings its epoch record, its
+// fence and its Sentinels in line with the state.
+
+// Holder is the owner that Redis has recorded along with its epoch.
+type Holder uint8
+
+// Holders of an epoch.
+const (
+	HeldByRedis Holder = iota // also if Redis has no record
+	HeldBySelf
+	HeldByOther // another Holdfast cluster
+)
+
+// Source is the result of polling Redis.
+type Source struct {
+	Epoch   uint64 // 0 if Redis has no record
+	Holder  Holder
+	Fenced  bool // the master rejects writes, because it is fenced or is a Replica
+	Replica bool // the master has been made a replica of this cluster
+	// InService is set if applications appear not to use this cluster. Either the Sentinels name a
+	// server outside it, or no Sentinel responds and an operator has lifted the fence.
+	InService bool
+}
+
+// Observed reports a successful poll of Redis.
+type Observed struct{ Source Source }
+
+func (e Observed) apply(s *State) ([]Action, error) {
+	o := e.Source
+	switch {
+	case !s.Peer.Kind.IsRedis():
+		return nil, nil
+	case o.Holder == HeldByOther:
+		s.leave(reasonOther)
+		return nil, nil
+	case s.Phase == Promoting && s.Forced:
+		return []Action{WriteEpoch, FenceRedis, CheckEpoch}, nil
+	case s.Phase == Promoting:
+		return []Action{WriteEpoch, FenceRedis, CheckEpoch, Drain}, nil
+	case s.Phase == Primary:
+		return s.keepFenced(o), nil
+	case s.Phase == Releasing:
+		return s.release(o), nil
+	}
+	return s.keepUnfenced(o), nil
+}
+
+// keepFenced returns the actions that keep clients away from Redis after a cutover.
+func (s *State) keepFenced(o Source) []Action {
+	unrecorded := s.Forced && o.Holder != HeldBySelf // if so, any fence is not this cluster's
+	if unrecorded {
+		s.Epoch = max(s.Epoch, o.Epoch+1)
+	}
+	switch {
+	case o.Epoch > s.Epoch, !o.Fenced && o.InService && !s.Forced:
+		s.leave(reasonRedis)
+		return nil
+	case o.Fenced && s.Confirmed:
+		return []Action{Redirect}
+	case o.Fenced && !unrecorded:
+		return []Action{FenceRedis, Redirect, Disconnect}
+	}
+	s.Confirmed = false // if it was set, Redis has lost its fence, probably in a restart
+	return []Action{WriteEpoch, FenceRedis, CheckEpoch, Redirect, Disconnect}
+}
+
+// release returns the next actions of a rollback.
+func (s *State) release(o Source) []Action {
+	s.Epoch = max(s.Epoch, o.Epoch) // another importer may have abandoned a cutover in the meantime
+	switch {
+	case s.Unreplicated && !o.Fenced:
+		s.leave(reasonRedis)
+		return nil
+	case s.Unreplicated:
+		return []Action{Reverse, FenceRedis}
+	case o.Fenced && o.Epoch < s.Epoch: // Redis has accepted no writes, but may have been restarted
+		return []Action{Reverse, Detach, UnfenceRedis, WriteEpoch, Redirect}
+	}
+	return []Action{UnfenceRedis, WriteEpoch, Redirect}
+}
+
+// keepUnfenced returns the actions that undo a failed cutover.
+func (s *State) keepUnfenced(o Source) []Action {
+	if o.Holder == HeldByRedis {
+		s.Epoch = max(s.Epoch, o.Epoch)
+	}
+	// This cluster records its epoch before it sets a fence, unless Redis cannot hold the record.
+	foreign := s.Confirmed || o.Epoch == 0 && s.Peer.Limits&NoEpoch == 0
+	switch {
+	case o.Fenced && foreign:
+		s.leave(reasonOther)
+		return nil
+	case o.Holder == HeldBySelf:
+		s.Epoch, s.Confirmed = max(s.Epoch, o.Epoch+1), false
+		return []Action{UnfenceRedis, WriteEpoch}
+	case !s.Confirmed:
+		return []Action{UnfenceRedis}
+	}
+	return nil
+}
+
+// Silent reports that Redis did not respond to a poll.
+type Silent struct{}
+
+func (Silent) apply(s *State) ([]Action, error) {
+	switch {
+	case s.Phase != Primary || !s.Peer.Kind.IsRedis():
+		return nil, nil
+	case s.Forced:
+		return []Action{Redirect}, nil
+	}
+	return []Action{Advertise}, nil // an operator may have put Redis back into service
+}
