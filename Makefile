@@ -18,14 +18,14 @@ UNIT = $$($(GO) list ./... | grep -v '/integration')
 # These packages are mostly single-threaded, so the race detector finds nothing and is ten times
 # slower. Packages with some concurrency skip only their long tests (testkit.SkipIfRace).
 SERIAL = collection|command|resp|script|tracking
-PLAIN = $$($(GO) list ./... | grep -E '(holdfast|redis|internal)/($(SERIAL)|lua|raftfsm|store)$$')
+PLAIN = $$($(GO) list ./... | grep -E '(holdfast|redis|internal)/($(SERIAL)|lua|raftfsm|store|store/ownership)$$')
 RACED = $$($(GO) list ./... | grep -vE '/integration|(redis|internal)/($(SERIAL))$$')
 # Packages whose tests regenerate documents when given -rewrite.
 DOCUMENTED = $$(grep -rl --include='*_test.go' --exclude-dir=node_modules 'flag.Bool("rewrite"' . | xargs -n1 dirname | sort -u)
 
 # Integration test areas, each a package below integration/. AREA= selects some of them; "." is the
 # README walkthrough.
-AREA ?= . compat failover durability membership migration security operations
+AREA ?= . compat failover durability membership migration standby security operations
 # Prefix for a recipe line: builds the binary once for all integration packages, unless
 # HOLDFAST_BIN already names one.
 WITH_BINARY = if [ -z "$${HOLDFAST_BIN:-}" ]; then \
@@ -95,6 +95,7 @@ test: deps ## install test dependencies and run all tests
 
 test-full: deps ## do a full test run (HOLDFAST_FULL=1); takes two hours on an idle machine (FULLFUZZ= inputs per fuzz target, 30000x)
 	$(WITH_BINARY) HOLDFAST_FULL=1 $(GO) test -count=1 -p 1 -parallel 8 -timeout 4h -v ./integration/...
+	HOLDFAST_FULL=1 $(GO) test -count=1 -timeout 60m -v -run Model ./store/ownership
 	$(GO) test -timeout 60m $(UNIT) # includes tests skipped under -race, which take measurements or start processes
 	$(MAKE) --no-print-directory fuzz FUZZTIME=$(FULLFUZZ)
 	CGO_ENABLED=1 $(GO) test -race -pgo=off -timeout 60m $(RACED)

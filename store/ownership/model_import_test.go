@@ -1,0 +1,571 @@
+//go:build !race
+
+package ownership_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/store/ownership"
+)
+
+// Importing clusters that use the real state machine keep the invariants in importWorld.violation
+// and the exits in importModel.exits. Crashes, failed actions, partitions and operator commands are
+// unlimited in every configuration.
+func TestModelOfImport(t *testing.T) {
+	for _, m := range []importModel{
+		{name: "one importer", clusters: 1, maxEpoch: 6, incidents: 2},
+		{name: "two importers", clusters: 2, maxEpoch: 3},
+	} {
+		if fullRun {
+			m.incidents++
+		}
+		start := importWorld{redis: redisServer{holder: redisSide, master: redisSide}, sentinels: redisSide}
+		if m.clusters > 1 && !fullRun {
+			start.write = discarded // checks ownership only
+		}
+		for i := range start.importers {
+			start.importers[i] = importer{State: neverPaired, unused: true}
+		}
+		t.Run(m.name, func(t *testing.T) { check(t, m, start) })
+	}
+}
+
+// importModel is a Redis master with Sentinels, and empty clusters that can import from it.
+type importModel struct {
+	name      string
+	clusters  side
+	maxEpoch  uint64
+	incidents uint8 // the total number of Redis restarts, manual takeovers and restores
+}
+
+// A side is the index of a cluster, or redisSide.
+type side uint8
+
+const redisSide side = 2
+
+func (s side) String() string { return [...]string{"A", "B", "Redis"}[s] }
+
+var redisPeer = ownership.Peer{Kind: ownership.Redis, ID: "Redis"}
+
+type importWorld struct {
+	importers [2]importer
+	redis     redisServer
+	sentinels side // the side that the Sentinels name
+	write     writeStatus
+	incidents uint8
+	broken    violation // set by a move that violates an invariant
+}
+
+type redisServer struct {
+	epoch    uint8 // the epoch record; 0 if there is none
+	holder   side
+	master   side // the cluster that it replicates from, or redisSide if it is a master
+	fenced   bool
+	hasWrite bool
+}
+
+func (r *redisServer) serves() bool { return !r.fenced && r.master == redisSide }
+
+// An importer is a cluster. Only State and round exist in the product; the other fields model its
+// data and record the history that the invariants refer to.
+type importer struct {
+	*ownership.State
+	round    round
+	unused   bool // still empty, and unknown to clients
+	hasWrite bool
+	liable   bool // it has acknowledged the write, and has not handed it over in a rollback
+	doubt    doubt
+}
+
+func (c *importer) serves() bool { return c.Writable() && !c.unused }
+
+// A round is what remains to be done after a poll.
+type round struct {
+	actions   [6]ownership.Action
+	sawFence  bool // the poll found Redis fenced
+	completes bool // Completed is sent after the last action
+	current   bool // nothing has been forced since the poll
+}
+
+func (r round) active() bool { return r != round{} }
+
+// A doubt excuses a second writer until the cluster has finished a round with Redis.
+type doubt uint8
+
+const (
+	settled   doubt = iota
+	deposed         // an operator has put Redis back into service, and Redis must prevail
+	contested       // the cluster was forced or Redis lost its fence, and either side may prevail
+)
+
+// Invariants.
+
+func (w importWorld) violation() violation {
+	writers, missing := 0, false
+	if w.redis.serves() {
+		writers, missing = 1, !w.redis.hasWrite && !w.contested()
+	}
+	for i := range w.importers {
+		if c := &w.importers[i]; c.serves() && c.doubt == settled {
+			writers, missing = writers+1, missing || !c.hasWrite
+		}
+	}
+	switch {
+	case writers > 1:
+		return twoWriters
+	case missing && w.write == owed:
+		return writeMissing
+	}
+	return w.broken
+}
+
+func (w *importWorld) contested() bool {
+	return w.importers[0].doubt == contested || w.importers[1].doubt == contested
+}
+
+// exits are stated for cluster A only, because the model is symmetric.
+func (importModel) exits() []exit[importWorld] {
+	in := func(phase ownership.Phase) func(importWorld) bool {
+		return func(w importWorld) bool { return w.importers[0].Phase == phase }
+	}
+	onRedis := func(w importWorld) bool {
+		return w.redis.serves() && w.sentinels == redisSide && !w.importers[0].serves() && !w.importers[1].serves()
+	}
+	return []exit[importWorld]{{
+		name: "the import is finished", using: documented,
+		reached: func(w importWorld) bool {
+			return in(ownership.Standalone)(w) && w.sentinels == 0 && !w.redis.serves() && !w.importers[1].serves()
+		},
+	}, {
+		name: "Redis serves the clients", using: documented, reached: onRedis,
+	}, {
+		name: "A is standalone after losing Redis", using: alone("A"), reached: in(ownership.Standalone),
+	}, {
+		name: "Redis resumes after an abandoned cutover", using: unattended,
+		from: func(w importWorld) bool {
+			a := w.importers[0]
+			return w.redis.holder == 0 && (a.Replicating() || a.Phase == ownership.Fenced && hasPeer(a.State))
+		},
+		reached: func(w importWorld) bool { return w.redis.serves() && w.redis.holder != 0 },
+	}, {
+		name: "an interrupted rollback completes", using: unattended,
+		from: in(ownership.Releasing), reached: in(ownership.Fenced),
+	}}
+}
+
+func (m importModel) withinBounds(w importWorld) bool {
+	return max(w.importers[0].Epoch, w.importers[1].Epoch) <= m.maxEpoch && w.incidents <= m.incidents
+}
+
+func (m importModel) calm(w importWorld) importWorld {
+	for i, c := range w.importers {
+		w.importers[i] = importer{State: c.State, unused: c.unused}
+	}
+	w.redis.hasWrite, w.write, w.incidents = false, discarded, m.incidents
+	return w
+}
+
+// Moves. A method with a value receiver reports moves, and one with a pointer receiver is an
+// effect that moves share.
+
+type importMoves = func(move, importWorld)
+
+func (m importModel) moves(w importWorld, to importMoves) {
+	w.acknowledge(redisSide, to)
+	w.takeBack(to)
+	// A lost fence would let one importer complete a whole cutover within the other's round.
+	if w.incidents < m.incidents && (m.clusters == 1 || w.betweenRounds()) {
+		w.restartRedis(to)
+	}
+	for i := range m.clusters {
+		w.acknowledge(i, to)
+		w.replicate(i, to)
+		if w.incidents < m.incidents {
+			w.restore(i, to)
+		}
+		if w.importers[i].round.active() {
+			w.continueRound(i, to)
+			continue
+		}
+		if hasPeer(w.importers[i].State) {
+			w.poll(i, to)
+		}
+		w.follow(i, to)
+		if !w.importers[i].unused {
+			w.cutover(i, to)
+			w.rollback(i, to)
+			w.localCommands(i, to)
+		}
+	}
+}
+
+func (w importWorld) acknowledge(s side, to importMoves) {
+	if w.write != unwritten {
+		return
+	}
+	switch {
+	case s == redisSide && w.redis.serves():
+		w.redis.hasWrite, w.write = true, owed
+	case s != redisSide && w.importers[s].serves():
+		w.importers[s].hasWrite, w.importers[s].liable, w.write = true, true, owed
+	default:
+		return
+	}
+	if w.contested() || s != redisSide && w.importers[s].doubt == deposed {
+		w.write = forfeited
+	}
+	to(move{fault, s.String(), "acknowledges the write"}, w)
+}
+
+func (w importWorld) replicate(i side, to importMoves) {
+	halted := w.importers[i].Forced // the only reason to force a cutover that can reach Redis
+	if w.importers[i].Replicating() && !halted && w.redis.master == redisSide {
+		w.copyFromRedis(i)
+		step(&w.importers[i].State, ownership.Synced{})
+		to(move{automatic, i.String(), "catches up"}, w)
+	}
+}
+
+func (w *importWorld) copyFromRedis(i side) {
+	if c := &w.importers[i]; c.hasWrite && c.liable && !w.redis.hasWrite {
+		w.broken = writeErased
+	}
+	w.importers[i].hasWrite = w.redis.hasWrite
+}
+
+// Rounds.
+
+func (w *importWorld) observe(i side) ownership.Source {
+	r := &w.redis
+	source := ownership.Source{
+		Epoch: uint64(r.epoch), Fenced: !r.serves(), Replica: r.master == i, InService: w.sentinels != i,
+	}
+	switch {
+	case r.holder == 1-i, r.master == 1-i:
+		source.Holder = ownership.HeldByOther
+	case r.holder == i:
+		source.Holder = ownership.HeldBySelf
+	}
+	return source
+}
+
+func (w importWorld) poll(i side, to importMoves) {
+	if next := w; w.importers[i].Phase == ownership.Promoting {
+		step(&next.importers[i].State, ownership.Abandon{})
+		to(move{automatic, i.String(), "abandons the cutover"}, next)
+		to(move{local, i.String(), "abandons the cutover"}, next)
+	}
+	next := w
+	actions, _ := step(&next.importers[i].State, ownership.Silent{})
+	copy(next.importers[i].round.actions[:], actions)
+	to(move{fault, i.String(), "cannot reach Redis"}, next)
+
+	label := move{automatic, i.String(), "polls"}
+	if w.importers[i].Phase == ownership.Promoting {
+		label.kind = remote // a background round would abandon the cutover first
+	}
+	source := w.observe(i)
+	actions, _ = step(&w.importers[i].State, ownership.Observed{Source: source})
+	c := &w.importers[i]
+	if len(actions) == 0 {
+		c.doubt = settled
+	} else {
+		c.round = round{sawFence: source.Fenced, completes: true, current: true}
+		copy(c.round.actions[:], actions)
+	}
+	to(label, w)
+}
+
+var actionNames = [...]string{
+	ownership.Drain: "Drain", ownership.WriteEpoch: "WriteEpoch", ownership.FenceRedis: "FenceRedis",
+	ownership.UnfenceRedis: "UnfenceRedis", ownership.Reverse: "Reverse", ownership.Detach: "Detach",
+	ownership.Redirect: "Redirect", ownership.Advertise: "Advertise", ownership.Disconnect: "Disconnect",
+	ownership.CheckEpoch: "CheckEpoch",
+}
+
+func (w importWorld) continueRound(i side, to importMoves) {
+	c := &w.importers[i]
+	r, action := c.round, c.round.actions[0]
+	c.round = round{}
+	to(move{fault, i.String(), "crashes or times out"}, w)
+	if action == 0 && !r.completes {
+		return
+	}
+	if action == 0 {
+		step(&w.importers[i].State, ownership.Completed{Epoch: c.Epoch, Phase: c.Phase})
+		if r.current && !c.Forced {
+			c.doubt = settled
+		}
+		to(move{automatic, i.String(), "Completed"}, w)
+		return
+	}
+	copy(r.actions[:], append(r.actions[1:len(r.actions):len(r.actions)], 0))
+	switch next := w; action {
+	case ownership.Reverse:
+		next.reverse(i, false)
+		to(move{fault, i.String(), "Reverse is interrupted"}, next)
+	case ownership.Redirect:
+		next.importers[i].round = round{actions: r.actions, sawFence: r.sawFence}
+		to(move{fault, i.String(), "Redirect fails"}, next)
+		if c.Phase == ownership.Primary {
+			next.importers[i].round = r
+			to(move{fault, i.String(), "Redirect skips the unreachable Sentinels"}, next)
+		}
+	default:
+	}
+	if c.round = r; !w.execute(i, action) {
+		c.round = round{}
+		to(move{automatic, i.String(), actionNames[action] + " is refused"}, w)
+		return
+	}
+	to(move{automatic, i.String(), actionNames[action]}, w)
+}
+
+// execute performs an action of cluster i, and reports whether it succeeded.
+func (w *importWorld) execute(i side, action ownership.Action) bool {
+	c, r := &w.importers[i], &w.redis
+	owner := redisSide
+	if c.Owner {
+		owner = i
+	}
+	switch action {
+	case ownership.Drain:
+		if r.master != redisSide {
+			return false
+		}
+		w.copyFromRedis(i)
+	case ownership.WriteEpoch:
+		if r.serves() && uint64(r.epoch) < c.Epoch {
+			r.epoch, r.holder = uint8(c.Epoch), owner
+		}
+		return uint64(r.epoch) == c.Epoch && r.holder == owner
+	case ownership.CheckEpoch:
+		return uint64(r.epoch) == c.Epoch && r.holder == owner
+	case ownership.FenceRedis:
+		r.fenced = true
+	case ownership.UnfenceRedis:
+		r.fenced = r.fenced && !c.round.sawFence
+	case ownership.Reverse:
+		w.reverse(i, true)
+		c.liable = false
+	case ownership.Detach:
+		r.master = redisSide
+	case ownership.Redirect:
+		hasWrite := owner == redisSide && r.hasWrite || owner == i && c.hasWrite
+		// The other importer can cut over just before a rollback's last action. The Sentinels then
+		// name the fenced Redis until that importer's next round.
+		overtaken := owner == redisSide && r.holder == 1-i
+		if w.sentinels != owner && !overtaken && (w.write == owed && !hasWrite || owner == i && !c.serves()) {
+			w.broken = staleRedirect
+		}
+		w.sentinels = owner
+	case ownership.Advertise, ownership.Disconnect: // neither changes which side clients use
+	}
+	return true
+}
+
+// reverse makes Redis a replica of cluster i, which erases its data and its epoch record.
+func (w *importWorld) reverse(i side, caughtUp bool) {
+	hasWrite := w.importers[i].hasWrite
+	if w.write == owed && w.redis.hasWrite && !hasWrite {
+		w.broken = writeErased
+	}
+	w.redis = redisServer{holder: redisSide, master: i, fenced: w.redis.fenced, hasWrite: hasWrite && caughtUp}
+}
+
+// Incidents.
+
+func (w *importWorld) betweenRounds() bool {
+	return !w.importers[0].round.active() && !w.importers[1].round.active()
+}
+
+// restartRedis forgets REPLICAOF, and possibly the fence or the data that Reverse has copied.
+func (w importWorld) restartRedis(to importMoves) {
+	if w.redis.serves() {
+		return
+	}
+	w.incidents++
+	replica := w.redis.master != redisSide
+	w.redis.master = redisSide
+	if w.redis.fenced {
+		to(move{fault, "Redis", "restarts"}, w)
+	}
+	if next := w; w.redis.fenced && replica && w.betweenRounds() {
+		next.redis.hasWrite = false
+		to(move{fault, "Redis", "restarts from an old dump"}, next)
+	}
+	w.redis.fenced = false
+	w.openRedis(contested)
+	to(move{fault, "Redis", "restarts without a fence"}, w)
+}
+
+// takeBack is an operator who unfences Redis and repoints the Sentinels by hand. This is the
+// documented exit if no cluster is paired with Redis, and it then includes deleting the epoch
+// record. The model excludes a takeover between a poll and its actions, which cannot detect it.
+func (w importWorld) takeBack(to importMoves) {
+	if !w.betweenRounds() {
+		return
+	}
+	w.redis.fenced, w.redis.master, w.sentinels = false, redisSide, redisSide
+	w.openRedis(deposed)
+	next := w
+	next.incidents++
+	to(move{fault, "Redis", "is put back into service by hand"}, next)
+	if !hasPeer(w.importers[0].State) && !hasPeer(w.importers[1].State) {
+		w.redis.epoch, w.redis.holder = 0, redisSide
+		to(move{remote, "Redis", "is put back into service by hand, without its epoch record"}, w)
+	}
+}
+
+// openRedis records that Redis accepts writes without the knowledge of the clusters.
+func (w *importWorld) openRedis(d doubt) {
+	w.acceptLoss(w.redis.hasWrite)
+	for i := range w.importers {
+		if c := &w.importers[i]; !c.unused {
+			c.doubt, c.round.current = max(c.doubt, d), false
+		}
+	}
+}
+
+func (w *importWorld) acceptLoss(hasWrite bool) {
+	if w.write == owed && !hasWrite {
+		w.write = forfeited
+	}
+}
+
+// force records that cluster i may accept writes without draining Redis.
+func (w *importWorld) force(i side) {
+	w.acceptLoss(w.importers[i].hasWrite)
+	w.importers[i].doubt = contested
+}
+
+func (w importWorld) restore(i side, to importMoves) {
+	c := w.importers[i]
+	if c.unused {
+		return
+	}
+	w.incidents++
+	for _, state := range backups(c.State) {
+		for _, hasWrite := range []bool{false, c.hasWrite} {
+			next := w
+			next.importers[i] = importer{State: state, hasWrite: hasWrite, liable: c.liable && hasWrite, doubt: c.doubt}
+			if state == neverPaired {
+				next.force(i)
+			}
+			to(move{fault, i.String(), "is restored from a backup"}, next)
+		}
+	}
+}
+
+// Operator commands. The operator adds --discard or --accept-loss only if the command is refused
+// without the flag, so a flag excuses a loss only if the state machine has warned of it.
+
+// polled applies the poll that precedes a command. The round's actions may all have failed.
+func (w *importWorld) polled(i side) ownership.Source {
+	source := w.observe(i)
+	step(&w.importers[i].State, ownership.Observed{Source: source})
+	return source
+}
+
+func (w importWorld) follow(i side, to importMoves) {
+	c, source := &w.importers[i], w.polled(i)
+	what := "import start"
+	e := ownership.Follow{
+		Peer: redisPeer, Epoch: source.Epoch, Writable: !source.Fenced, Discard: c.unused,
+		Paired: source.Holder == ownership.HeldBySelf, Taken: source.Holder == ownership.HeldByOther,
+	}
+	_, err := step(&w.importers[i].State, e)
+	if errors.Is(err, ownership.ErrUnreplicated) {
+		what, e.Discard, c.hasWrite, c.liable = "import start --discard", true, false, false
+		_, err = step(&w.importers[i].State, e)
+	}
+	if err == nil {
+		c.unused, c.doubt = false, settled
+		to(move{remote, i.String(), what}, w)
+	}
+}
+
+func (w importWorld) cutover(i side, to importMoves) {
+	try := func(w importWorld, label move, e ownership.Promote) {
+		_, err := step(&w.importers[i].State, e)
+		if errors.Is(err, ownership.ErrLoss) {
+			label.what, e.AcceptLoss = label.what+" --accept-loss", true
+			_, err = step(&w.importers[i].State, e)
+			w.force(i)
+		}
+		if err == nil {
+			to(label, w)
+		}
+	}
+	try(w, move{local, i.String(), "(Redis is unreachable) import cutover"}, ownership.Promote{})
+	try(w, move{fault, i.String(), "(access is denied) import cutover"}, ownership.Promote{Reach: ownership.Denied, AcceptLoss: true})
+	open := !w.polled(i).Fenced
+	for _, halted := range []bool{false, true} {
+		try(w, move{remote, i.String(), "import cutover"}, ownership.Promote{Reach: ownership.Reached, Paired: open, Active: open, Halted: halted})
+	}
+}
+
+// rollback excludes the case that the other cluster has missed this cluster's entire cutover while
+// it was the owner or had actions pending. Reverse erases the record that tells their fences apart.
+func (w importWorld) rollback(i side, to importMoves) {
+	if other := &w.importers[1-i]; other.round.active() || other.Phase == ownership.Primary || other.Phase == ownership.Releasing {
+		return
+	}
+	if next := w; w.importers[i].Phase == ownership.Standalone && w.importers[i].doubt == settled {
+		next.reverse(i, false)
+		to(move{remote, "Redis", "is made a replica by hand"}, next)
+	}
+	e := ownership.Rollback{Peer: redisPeer, Source: w.polled(i)}
+	if actions, _ := step(&w.importers[i].State, e); !slices.Contains(actions, ownership.Reverse) {
+		return
+	}
+	w.reverse(i, false)
+	to(move{fault, i.String(), "import rollback is interrupted"}, w)
+	w.reverse(i, true)
+	e.CaughtUp = true
+	w.acknowledge(i, func(_ move, w importWorld) {
+		step(&w.importers[i].State, e)
+		to(move{fault, i.String(), "import rollback, with the write acknowledged after Reverse"}, w)
+	})
+	step(&w.importers[i].State, e)
+	to(move{remote, i.String(), "import rollback"}, w)
+}
+
+func (w importWorld) localCommands(i side, to importMoves) {
+	name := i.String()
+	if w := w; accepts(&w.importers[i].State, ownership.Stop{}) {
+		w.importers[i].hasWrite = false
+		to(move{local, name, "import abort"}, w)
+	}
+	if w := w; accepts(&w.importers[i].State, ownership.Dissolve{}) {
+		to(move{local, name, "import finish"}, w)
+	}
+	if w := w; accepts(&w.importers[i].State, ownership.Fence{}) {
+		to(move{local, name, "standby fence"}, w)
+	}
+	switch {
+	case accepts(&w.importers[i].State, ownership.Unfence{}):
+		to(move{local, name, "standby unfence"}, w)
+	case accepts(&w.importers[i].State, ownership.Unfence{AcceptLoss: true}):
+		w.force(i)
+		to(move{local, name, "standby unfence --accept-loss"}, w)
+	}
+}
+
+func (w importWorld) String() string {
+	var b strings.Builder
+	for i, c := range w.importers {
+		if !c.unused {
+			fmt.Fprintf(&b, "%v[%s%s%s%s] ", side(i), describe(c.State), flag(c.hasWrite, "has-write"),
+				flag(c.doubt == deposed, "deposed"), flag(c.doubt == contested, "contested"))
+		}
+	}
+	r := w.redis
+	fmt.Fprintf(&b, "Redis[%v@%d%s%s%s] Sentinels[%v] write %v", r.holder, r.epoch, flag(r.fenced, "fenced"),
+		flag(r.master != redisSide, "replica"), flag(r.hasWrite, "has-write"), w.sentinels, w.write)
+	return b.String()
+}

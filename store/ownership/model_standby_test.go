@@ -1,0 +1,531 @@
+//go:build !race
+
+package ownership_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/store/ownership"
+)
+
+// Clusters that use the real state machine keep the invariants in standbyWorld.violation and the
+// exits in standbyModel.exits. Crashes, partitions, lost messages and operator commands are
+// unlimited in every configuration.
+func TestModelOfStandby(t *testing.T) {
+	models := []standbyModel{
+		{name: "commands", clusters: 2, maxEpoch: 5},
+		{name: "restore", clusters: 2, maxEpoch: 3, restores: 1},
+		{name: "delayed claim", clusters: 2, maxEpoch: 3, delays: true},
+		{name: "concurrent operations", clusters: 2, maxEpoch: 3, overlap: true},
+		{name: "third cluster", clusters: 3, maxEpoch: 2},
+	}
+	if fullRun {
+		for i := range models {
+			models[i].maxEpoch++
+		}
+		models = append(models, standbyModel{name: "all faults", clusters: 2, maxEpoch: 2, restores: 1, delays: true, overlap: true})
+	}
+	for _, m := range models {
+		var start standbyWorld
+		if m.clusters > 2 && !fullRun {
+			start.write = discarded // checks ownership only
+		}
+		for i := range start.sites {
+			start.sites[i] = site{State: neverPaired, unused: i > 0}
+		}
+		t.Run(m.name, func(t *testing.T) { check(t, m, start) })
+	}
+}
+
+// standbyModel is a cluster A that serves clients, and empty clusters that can become standbys.
+type standbyModel struct {
+	name     string
+	clusters int
+	maxEpoch uint64
+	restores uint8 // how many times a cluster is restored from a backup
+	delays   bool  // the network keeps any one claim, and delivers it at any time, repeatedly
+	overlap  bool  // one operation can be suspended between any two steps while others run
+}
+
+var siteNames = [...]string{"A", "B", "C"}
+
+func peerOf(i int) ownership.Peer { return ownership.Peer{Kind: ownership.Holdfast, ID: siteNames[i]} }
+
+type standbyWorld struct {
+	sites     [3]site
+	delayed   message
+	suspended operation
+	write     writeStatus
+	restores  uint8
+	broken    violation // set by a move that violates an invariant
+	obsolete  bool      // the sender of the delayed claim has since been restored
+	irregular bool      // an operator has forced, dissolved or restored something
+}
+
+// A site is a cluster. Only State exists in the product; the other fields model its data and record
+// the history that the invariants refer to.
+type site struct {
+	*ownership.State
+	unused   bool // still empty, and unknown to clients
+	hasWrite bool
+	halted   bool // its source was restored, so it does not replicate without --discard
+	pinned   bool // an operator has fenced it
+	// unaware[j] is set if j was forced to accept writes, and the two have not talked since.
+	unaware [3]bool
+}
+
+func (s *site) serves() bool      { return s.Writable() && !s.unused }
+func (s *site) peerIs(j int) bool { return s.Peer.ID == siteNames[j] }
+func (s *site) rightful() bool    { return s.unaware == [3]bool{} }
+
+type message struct {
+	claim    *ownership.Claim
+	from, to int
+}
+
+// An operation is a poll of another cluster, followed by a drain or an operator's command.
+type operation struct {
+	response message
+	own      *ownership.Claim // this cluster's claim when it sent the request or started the drain
+	stage    stage
+	current  bool // one cluster names the other as its peer, and nothing has been forced since
+}
+
+type stage uint8
+
+const (
+	idle      stage = iota
+	responded       // the response is in flight
+	draining
+	drained
+	polled // the response has been applied, and a command may follow
+)
+
+// Invariants.
+
+func (w standbyWorld) violation() violation {
+	for i := range w.sites {
+		s := &w.sites[i]
+		if !s.serves() {
+			continue
+		}
+		for j := range i {
+			if other := &w.sites[j]; other.serves() && !s.unaware[j] && !other.unaware[i] {
+				return twoWriters
+			}
+		}
+		switch {
+		case w.write == owed && s.rightful() && !s.hasWrite:
+			return writeMissing
+		case s.pinned:
+			return fenceLifted
+		}
+	}
+	return w.broken
+}
+
+func (m standbyModel) exits() []exit[standbyWorld] {
+	exits := []exit[standbyWorld]{{
+		name: "a healthy pair", using: documented,
+		reached: func(w standbyWorld) bool {
+			return w.anyPair(func(primary, standby *site) bool {
+				return primary.Phase == ownership.Primary && primary.Confirmed && w.writers() == 1 &&
+					standby.Phase == ownership.Following && standby.Confirmed && !standby.halted &&
+					standby.Epoch == primary.Epoch
+			})
+		},
+	}, {
+		name: "one standalone cluster", using: documented,
+		reached: func(w standbyWorld) bool {
+			return w.writers() == 1 && !slices.ContainsFunc(w.sites[:], func(s site) bool { return hasPeer(s.State) })
+		},
+	}, {
+		name: "the previous owner resumes after an abandoned promotion", using: unattended,
+		from: func(w standbyWorld) bool {
+			return w.anyPair(func(previous, standby *site) bool {
+				return standby.Phase == ownership.Promoting && !previous.pinned && previous.Epoch <= standby.Epoch && !previous.Replicating()
+			})
+		},
+		reached: func(w standbyWorld) bool {
+			return w.anyPair(func(previous, standby *site) bool {
+				return previous.Writable() && standby.Phase != ownership.Promoting && previous.Epoch == standby.Epoch
+			})
+		},
+	}}
+	for i, name := range siteNames[:m.clusters] {
+		exits = append(exits, exit[standbyWorld]{
+			name: name + " is standalone after losing its peer", using: alone(name),
+			reached: func(w standbyWorld) bool { return w.sites[i].Phase == ownership.Standalone },
+		})
+	}
+	return exits
+}
+
+func (w *standbyWorld) writers() (n int) {
+	for i := range w.sites {
+		if w.sites[i].serves() {
+			n++
+		}
+	}
+	return n
+}
+
+// anyPair reports whether two clusters name each other as peers and satisfy the condition.
+func (w *standbyWorld) anyPair(condition func(a, b *site) bool) bool {
+	for i := range w.sites {
+		for j := range w.sites {
+			if a, b := &w.sites[i], &w.sites[j]; a.peerIs(j) && b.peerIs(i) && condition(a, b) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (m standbyModel) withinBounds(w standbyWorld) bool {
+	return max(w.sites[0].Epoch, w.sites[1].Epoch, w.sites[2].Epoch) <= m.maxEpoch
+}
+
+func (m standbyModel) calm(w standbyWorld) standbyWorld {
+	for i := range w.sites {
+		w.sites[i].hasWrite, w.sites[i].unaware = false, [3]bool{}
+	}
+	return standbyWorld{sites: w.sites, write: discarded, restores: m.restores, irregular: true}
+}
+
+// Moves. A method with a value receiver reports moves, and one with a pointer receiver is an
+// effect that moves share.
+
+type standbyMoves = func(move, standbyWorld)
+
+func (m standbyModel) moves(w standbyWorld, to standbyMoves) {
+	for i := range m.clusters {
+		w.sites[i].halted = w.sites[i].halted && !w.sites[i].Writable() // an owner has no source
+	}
+	for i := range m.clusters {
+		w.acknowledge(i, to)
+		if w.restores < m.restores && !w.sites[i].unused {
+			w.restore(i, to)
+		}
+		for j := range m.clusters {
+			if w.sites[i].peerIs(j) {
+				w.replicate(i, j, to)
+			}
+		}
+		if op := w.suspended; op.stage != idle && op.response.to == i {
+			next := w
+			next.suspended = operation{}
+			to(move{fault, siteNames[i], "crashes or times out"}, next)
+			m.resume(next, op, to)
+			continue
+		}
+		if w.sites[i].Phase == ownership.Promoting {
+			next := w
+			step(&next.sites[i].State, ownership.Abandon{})
+			to(move{automatic, siteNames[i], "abandons the promotion"}, next)
+			to(move{local, siteNames[i], "abandons the promotion"}, next)
+		}
+		w.localCommands(i, to)
+		for j := range m.clusters {
+			if j != i && !w.sites[j].unused || w.sites[i].peerIs(j) {
+				m.poll(w, i, j, to)
+			}
+		}
+	}
+	if w.delayed.claim != nil {
+		w.hear(w.delayed)
+		to(move{fault, siteNames[w.delayed.to], "receives the delayed claim"}, w)
+	}
+}
+
+func (w standbyWorld) acknowledge(i int, to standbyMoves) {
+	if w.write != unwritten || !w.sites[i].serves() {
+		return
+	}
+	w.sites[i].hasWrite, w.write = true, owed
+	skipsDrain := func(s site) bool { return s.Phase == ownership.Promoting && s.Forced }
+	if !w.sites[i].rightful() || slices.ContainsFunc(w.sites[:], skipsDrain) {
+		w.write = forfeited
+	}
+	to(move{fault, siteNames[i], "acknowledges the write"}, w)
+}
+
+// replicate brings i up to date with its source j.
+func (w standbyWorld) replicate(i, j int, to standbyMoves) {
+	if w.sites[j].peerIs(i) && w.copyData(i, j) {
+		step(&w.sites[i].State, ownership.Synced{})
+		to(move{automatic, siteNames[i], "catches up"}, w)
+	}
+}
+
+// copyData replaces the data of i with that of j, and reports whether it could.
+func (w *standbyWorld) copyData(i, j int) bool {
+	s, source := &w.sites[i], &w.sites[j]
+	if !s.Replicating() || s.halted || source.Replicating() {
+		return false
+	}
+	if verified := *w; source.peerIs(i) { // the source's claim is heard before its data is accepted
+		if verified.hear(w.claim(j, i)); !verified.sites[i].Replicating() {
+			return false
+		}
+	}
+	if s.hasWrite && !source.hasWrite && w.write != discarded {
+		w.broken = writeErased
+	}
+	s.hasWrite = source.hasWrite
+	return true
+}
+
+func (w standbyWorld) restore(i int, to standbyMoves) {
+	w.restores++
+	w.obsolete = w.obsolete || w.delayed.claim != nil && w.delayed.from == i
+	w.retract(i)
+	w.irregular = true
+	if w.suspended.response.to == i {
+		w.suspended = operation{}
+	}
+	for j := range w.sites {
+		other := &w.sites[j]
+		other.halted = j != i && (other.halted || !other.Writable() && other.peerIs(i))
+	}
+	for _, state := range backups(w.sites[i].State) {
+		for _, hasWrite := range []bool{false, w.sites[i].hasWrite} {
+			next := w
+			next.sites[i].State, next.sites[i].hasWrite, next.sites[i].pinned = state, hasWrite, false
+			if state == neverPaired {
+				next.release(i)
+			}
+			to(move{fault, siteNames[i], "is restored from a backup"}, next)
+		}
+	}
+}
+
+// poll starts an operation of i by sending its claim to j.
+func (m standbyModel) poll(w standbyWorld, i, j int, to standbyMoves) {
+	request, related := w.claim(i, j), w.sites[i].peerIs(j) || w.sites[j].peerIs(i)
+	if m.delays && w.delayed.claim == nil {
+		next := w
+		next.delayed = request
+		to(move{fault, siteNames[i], "sends a claim that is delayed"}, next)
+	}
+	w.hear(request)
+	to(move{fault, siteNames[i], "polls, but the response is lost"}, w)
+	m.proceed(w, operation{response: w.claim(j, i), own: request.claim, stage: responded, current: related}, to)
+}
+
+// proceed suspends the operation if the bounds allow it, and also runs its next step.
+func (m standbyModel) proceed(w standbyWorld, op operation, to standbyMoves) {
+	if m.overlap && w.suspended.stage == idle {
+		next := w
+		next.suspended = op
+		to(move{fault, siteNames[op.response.to], [...]string{
+			responded: "polls, and waits for the response", draining: "polls, and starts to drain",
+			drained: "drains the peer", polled: "polls for a command",
+		}[op.stage]}, next)
+	}
+	m.resume(w, op, to)
+}
+
+func (m standbyModel) resume(w standbyWorld, op operation, to standbyMoves) {
+	i, j := op.response.to, op.response.from
+	switch op.stage {
+	case responded:
+		op.stage, op.current = polled, op.current && *op.own == w.sites[i].Claim()
+		if slices.Contains(w.hear(op.response), ownership.Drain) {
+			op.stage = draining
+		}
+		if op.current {
+			w.talked(i, j)
+		}
+		op.own = w.claim(i, j).claim
+		to(move{automatic, siteNames[i], "polls"}, w)
+		m.proceed(w, op, to)
+	case draining:
+		if w.copyData(i, j) {
+			op.stage = drained
+			m.proceed(w, op, to)
+		}
+	case drained:
+		step(&w.sites[i].State, ownership.Completed{Epoch: op.own.Epoch, Phase: ownership.Promoting})
+		to(move{remote, siteNames[i], "drains the peer and completes the promotion"}, w)
+	default:
+		w.follow(op.response, to)
+		if c := op.response.claim; w.sites[i].peerIs(j) {
+			e := ownership.Promote{
+				Reach: ownership.Reached, Halted: w.sites[i].halted,
+				Paired: c.Peer == siteNames[i] && c.Epoch == w.sites[i].Epoch,
+				Active: c.Writable || c.Peer != "" && c.Peer != siteNames[i],
+			}
+			w.promote(i, e, to)
+			e.Halted = true // for any other reason
+			w.promote(i, e, to)
+		}
+	}
+}
+
+func (w *standbyWorld) claim(from, to int) message {
+	return message{claims.intern(w.sites[from].Claim()), from, to}
+}
+
+func (w *standbyWorld) hear(m message) []ownership.Action {
+	actions, _ := step(&w.sites[m.to].State, ownership.Heard{Claim: *m.claim, From: peerOf(m.from), Self: siteNames[m.to]})
+	return actions
+}
+
+// talked records a complete exchange of claims, after which at most one of the two may serve. A
+// cluster that has handed ownership to a third one cannot settle the conflict, and neither can an
+// exchange that a claim or an operation from before a restore may still overtake.
+func (w *standbyWorld) talked(i, j int) {
+	for _, s := range []*site{&w.sites[i], &w.sites[j]} {
+		if s.peerIs(3-i-j) && !s.Writable() || w.obsolete || w.restores > 0 && w.suspended.stage != idle {
+			return
+		}
+	}
+	w.sites[i].unaware[j], w.sites[j].unaware[i] = false, false
+}
+
+// Operator commands. The operator adds --discard or --accept-loss only if the command is refused
+// without the flag, so a flag excuses a loss only if the state machine has warned of it.
+
+func (w standbyWorld) follow(response message, to standbyMoves) {
+	i, j, c := response.to, response.from, response.claim
+	s := &w.sites[i]
+	e := ownership.Follow{
+		Peer: peerOf(j), Epoch: c.Epoch, Writable: c.Writable, Discard: s.unused,
+		Paired: c.Peer == siteNames[i], Taken: c.Peer != "" && c.Peer != siteNames[i],
+	}
+	what, fenced := "standby start", s.Phase == ownership.Fenced
+	_, err := step(&w.sites[i].State, e)
+	if errors.Is(err, ownership.ErrUnreplicated) {
+		if fenced && e.Paired && !w.irregular {
+			w.broken = needlessDiscard
+		}
+		what, e.Discard = "standby start --discard", true
+		w.retract(i)
+		if s.hasWrite && w.write == forfeited {
+			w.write = discarded
+		}
+		s.hasWrite, s.halted = false, false
+		_, err = step(&w.sites[i].State, e)
+	}
+	if err != nil {
+		return
+	}
+	s.unused, s.pinned = false, false
+	if k := 3 - i - j; w.sites[j].unaware[k] || w.sites[k].unaware[j] {
+		w.contest(i, k) // the standby joins its source's conflict, and raises its epoch
+		w.contest(j, k)
+	}
+	to(move{remote, siteNames[i], what}, w)
+}
+
+func (w standbyWorld) promote(i int, e ownership.Promote, to standbyMoves) {
+	label := move{remote, siteNames[i], "standby promote"}
+	_, err := step(&w.sites[i].State, e)
+	if errors.Is(err, ownership.ErrLoss) {
+		label.what, e.AcceptLoss = "standby promote --accept-loss", true
+		_, err = step(&w.sites[i].State, e)
+		w.acceptLoss(i)
+		if w.sites[i].Writable() {
+			w.force(i)
+		}
+	}
+	if e.Reach == ownership.Unreachable {
+		label.kind, label.what = local, label.what+" (the peer is unreachable)"
+	}
+	if err == nil {
+		w.sites[i].pinned = false
+		to(label, w)
+	}
+}
+
+func (w standbyWorld) localCommands(i int, to standbyMoves) {
+	if w.sites[i].unused {
+		return
+	}
+	w.promote(i, ownership.Promote{Reach: ownership.Unreachable}, to)
+	w.promote(i, ownership.Promote{Reach: ownership.Denied, AcceptLoss: true}, to)
+	name := siteNames[i]
+	if w := w; accepts(&w.sites[i].State, ownership.Stop{}) {
+		to(move{local, name, "standby stop"}, w)
+	}
+	if w := w; accepts(&w.sites[i].State, ownership.Dissolve{}) {
+		w.irregular = true
+		to(move{local, name, "standby dissolve"}, w)
+	}
+	if w := w; accepts(&w.sites[i].State, ownership.Fence{}) {
+		w.sites[i].pinned = true
+		to(move{local, name, "standby fence"}, w)
+	}
+	w.sites[i].pinned = false
+	switch {
+	case accepts(&w.sites[i].State, ownership.Unfence{}):
+		to(move{local, name, "standby unfence"}, w)
+	case accepts(&w.sites[i].State, ownership.Unfence{AcceptLoss: true}):
+		w.release(i)
+		to(move{local, name, "standby unfence --accept-loss"}, w)
+	}
+}
+
+func (w *standbyWorld) acceptLoss(i int) {
+	w.irregular = true
+	if w.write == owed && !w.sites[i].hasWrite {
+		w.write = forfeited
+	}
+}
+
+// retract records that i gives up its data. If i was forced and a cluster is still unaware of that,
+// the other cluster's data prevails after all.
+func (w *standbyWorld) retract(i int) {
+	for j := range w.sites {
+		if w.sites[j].unaware[i] {
+			w.acceptLoss(j)
+		}
+	}
+}
+
+// force records that i has started to accept writes without the knowledge of the other clusters.
+func (w *standbyWorld) force(i int) {
+	w.suspended.current = false
+	for j := range w.sites {
+		if other := &w.sites[j]; j != i && !other.unused {
+			other.unaware[i] = true
+			if other.Epoch >= w.sites[i].Epoch || !w.sites[3-i-j].unused {
+				w.contest(i, j)
+			}
+		}
+	}
+}
+
+// release is like force, but i has not claimed a new epoch, so either side may prevail.
+func (w *standbyWorld) release(i int) {
+	w.acceptLoss(i)
+	w.force(i)
+	for j := range w.sites {
+		if w.sites[j].unaware[i] {
+			w.contest(i, j)
+		}
+	}
+}
+
+// contest records that either cluster may prevail when the two talk.
+func (w *standbyWorld) contest(i, j int) {
+	w.sites[i].unaware[j], w.sites[j].unaware[i] = true, true
+	w.acceptLoss(i)
+	w.acceptLoss(j)
+}
+
+func (w standbyWorld) String() string {
+	var b strings.Builder
+	for i, s := range w.sites {
+		if !s.unused {
+			fmt.Fprintf(&b, "%s[%s%s%s%s] ", siteNames[i], describe(s.State),
+				flag(s.hasWrite, "has-write"), flag(s.halted, "halted"), flag(!s.rightful(), "unaware"))
+		}
+	}
+	return b.String() + "write " + w.write.String()
+}
