@@ -3,7 +3,6 @@ package migration_test
 import (
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
@@ -67,31 +66,19 @@ func TestApplicationsSurviveCutover(t *testing.T) {
 // migration holds a Redis deployment, the cluster that replaces it and an application.
 type migration struct {
 	t      *testing.T
-	source *deployment.System
+	source *redisSource
 	target *deployment.System
 	app    *clientlib.Client
 
-	nodes []*testkit.Node // the target cluster's nodes
+	cluster *importTarget // the same nodes as target
 }
 
 // run runs a holdfast subcommand against the cluster's master, using the password shared by both
 // systems.
 func (m *migration) run(args ...string) (string, error) {
 	m.t.Helper()
-	args = append(args, "--server", m.target.Machines[m.target.WaitMaster(m.t, -1)].Data)
-	c := exec.CommandContext(m.t.Context(), testkit.Binary(m.t), args...)
-	c.Env = append(c.Environ(), "REDISCLI_AUTH="+deployment.DataPassword)
-	out, err := c.CombinedOutput()
+	out, err := m.cluster.command(args...).CombinedOutput()
 	return string(out), err
-}
-
-// await waits until the import reaches the given phase.
-func (m *migration) await(phase string) {
-	m.t.Helper()
-	testkit.Eventually(m.t, deployment.HealthyTimeout, "the import is "+phase, func() error {
-		out, err := m.run("import", "status")
-		return testkit.Check(strings.Contains(out, " "+phase+"\n"), "%s (%v)", out, err)
-	})
 }
 
 func (m *migration) waitProgress(what string) {
@@ -103,19 +90,14 @@ func (m *migration) waitProgress(what string) {
 // master returns a new connection to the cluster's master.
 func (m *migration) master() *testkit.Client {
 	m.t.Helper()
-	c, err := deployment.DefaultCredentials.Dial(m.target.Machines[m.target.WaitMaster(m.t, -1)].Data, deployment.DefaultCredentials.Data)
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	m.t.Cleanup(func() { _ = c.Close() })
-	return c
+	return mustDialData(m.t, m.cluster.master().Addr())
 }
 
 func migrate(t *testing.T, l clientlib.Library, fault sourceFault) {
 	t.Helper()
-	m := &migration{t: t, source: deployment.StartRedis(t)}
+	m := &migration{t: t, source: startRedisSource(t, 3, nil)}
 	system, cluster := deployment.StartHoldfastCluster(t, nil)
-	m.target, m.nodes = system, cluster.Nodes
+	m.target, m.cluster = system, &importTarget{cluster, t}
 	first := m.source.Machines[m.source.WaitMaster(t, -1)]
 	redis, err := deployment.DefaultCredentials.Dial(first.Data, deployment.DefaultCredentials.Data)
 	if err != nil {
@@ -144,7 +126,7 @@ func migrate(t *testing.T, l clientlib.Library, fault sourceFault) {
 	if fault == duringImport {
 		first.Kill()
 	}
-	m.await("following")
+	m.cluster.await("phase", "following")
 	m.waitProgress("increments during the import")
 	start := testkit.Now()
 	m.cutOver(first, fault)
@@ -215,7 +197,7 @@ func (m *migration) cutOver(first *deployment.Machine, fault sourceFault) {
 	m.t.Logf("killed the Redis master %v into the cutover, which returned %v (%v)", delay, out, err)
 	testkit.Eventually(m.t, deployment.HealthyTimeout, "the cluster takes over", func() error {
 		out, _ := m.run("import", "status")
-		if strings.Contains(out, " taken over\n") || strings.Contains(out, " done\n") {
+		if strings.Contains(out, " primary\n") {
 			return nil
 		}
 		out, err := m.run("import", "cutover")
@@ -230,7 +212,7 @@ func (m *migration) flushAndRestore(holdfast *testkit.Client) {
 	harness.WaitNextSecond(m.t, holdfast)
 	holdfast.MustDo(m.t, "FLUSHALL")
 	holdfast.MustDo(m.t, "WAIT", "2", "10000")
-	node := m.nodes[(m.target.WaitMaster(m.t, -1)+1)%len(m.nodes)]
+	node := m.cluster.Nodes[(m.target.WaitMaster(m.t, -1)+1)%len(m.cluster.Nodes)]
 	if code := node.Term(harness.Timeout); code != 0 {
 		m.t.Fatalf("node exited with code %d", code)
 	}

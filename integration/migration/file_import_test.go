@@ -141,7 +141,7 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 	const keys = 20_000
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	redis := testkit.StartRedis(t, "--enable-debug-command", "yes")
-	old, holdfast, server := testkit.MustDial(t, redis.Addr()), harness.DialMaster(t, c), c.Nodes[0].Addr()
+	old, server := testkit.MustDial(t, redis.Addr()), c.Nodes[0].Addr()
 	command := func(args ...string) *exec.Cmd {
 		return exec.CommandContext(t.Context(), testkit.Binary(t), append(append([]string{"import"}, args...), "--server", server)...)
 	}
@@ -180,15 +180,16 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 		kill(4, "start", "--from", redis.Addr())
 		until("following", "start", "--from", redis.Addr())
 		kill(2, "abort")
-		until("aborted", "abort")
-		until("none", "abort")
+		until("fenced", "abort")
 		if now := old.MustDo(t, "INCR", "counter").Int(); now != count+1 {
 			t.Errorf("counter = %d after one INCR, previous value %d", now, count)
 		}
 		until("following", "start", "--from", redis.Addr())
 		kill(2, "cutover")
-		until("done", "cutover")
-		old = testkit.MustDial(t, redis.Addr()) // the cutover closed all connections
+		until("primary", "cutover")
+		until("standalone", "finish")
+		old = testkit.MustDial(t, redis.Addr()) // the import closed all connections
+		holdfast := harness.DialMaster(t, c)
 		if _, err := old.Do("INCR", "counter"); err == nil {
 			t.Error("Redis accepts writes after the cutover")
 		}

@@ -141,7 +141,7 @@ func TestLiveImportAndCutover(t *testing.T) {
 	}
 	testkit.Pause(t.Context(), delay)
 	killed.Kill9()
-	phase := waitImportPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following", "done")
+	phase := waitImportPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following", "primary")
 	t.Logf("killed the master %v into the cutover; import phase is now %s", delay, phase)
 	killed.Start()
 	c.WaitHealthy(harness.Timeout)
@@ -155,6 +155,7 @@ func TestLiveImportAndCutover(t *testing.T) {
 		}
 	}
 
+	(&importTarget{c, t}).await("confirmed", "yes") // Redis's clients have been disconnected
 	now := harness.DialMaster(t, c)
 	was := testkit.MustDial(t, old.Addr())
 	if r, err := was.Do("INCR", "counter"); err == nil {
@@ -181,7 +182,7 @@ func TestLiveImportAndCutover(t *testing.T) {
 }
 
 // P1: an import starts only if all data can be imported, and client writes are rejected while it
-// runs. Aborting the import leaves Redis unchanged and the cluster empty.
+// runs. Aborting the import leaves Redis unchanged and the cluster empty and fenced.
 func TestImportIsRejectedOrAborted(t *testing.T) {
 	harness.Parallel(t)
 	old := testkit.StartRedis(t, "--repl-diskless-sync", "no")
@@ -204,20 +205,15 @@ func TestImportIsRejectedOrAborted(t *testing.T) {
 		t.Fatal(out)
 	}
 	waitImportPhase(t, node, "following")
-	if _, err := holdfast.Do("SET", "k", "other"); err == nil || !strings.Contains(err.Error(), "is importing from a Redis") {
-		t.Errorf("write during the import: %v", err)
-	}
-	if out, err := runImport(t, "abort", node); err != nil || !strings.Contains(out, "the Redis has the sessions") {
+	checkRejectsWrites(t, node.Addr())
+	if out, err := runImport(t, "abort", node); err != nil || !strings.Contains(out, "empty and fenced") {
 		t.Fatal(out)
 	}
-	waitImportPhase(t, node, "aborted")
-	if _, err := holdfast.Do("SET", "k", "other"); err == nil || !strings.Contains(err.Error(), "was aborted") {
-		t.Errorf("write after the abort: %v", err)
-	}
-	if out, err := runImport(t, "abort", node); err != nil || out != "OK\n" {
-		t.Fatal(out)
-	}
-	waitImportPhase(t, node, "none")
+	waitImportPhase(t, node, "fenced")
+	checkRejectsWrites(t, node.Addr())
+	mustQueryData(t, node.Addr(), "STANDBY", "UNFENCE", "ACCEPTLOSS")
+	waitImportPhase(t, node, "standalone")
+	holdfast = harness.DialMaster(t, c)
 	if n := holdfast.MustDo(t, "DBSIZE").Int(); n != 0 {
 		t.Errorf("%d keys are left", n)
 	}
@@ -232,34 +228,19 @@ func TestImportIsRejectedOrAborted(t *testing.T) {
 // the next cutover includes all of those writes.
 func TestFinalScanSurvivesFailover(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("requires HOLDFAST_FULL=1; unit tests cover the cutover steps")
+		t.Skip("requires HOLDFAST_FULL=1")
 	}
-	const keys = 100_000
-	old := testkit.StartRedis(t, "--rename-command", "PSYNC", "")
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	app := testkit.MustDial(t, old.Addr())
-	app.MustDo(t, "EVAL", "for i=1,ARGV[1] do redis.call('SET', 's:'..i, 'user '..i, 'EX', 3600) end", "0", fmt.Sprint(keys))
-	if out, err := runImport(t, "start", c.Nodes[0], "--from", old.Addr()); err != nil {
-		t.Fatal(out)
-	}
-	waitImportPhase(t, c.Nodes[0], "following")
-	killed := c.Nodes[c.WaitMaster(harness.Timeout)]
-	if err := testkit.MustDial(t, killed.Addr()).Send("IMPORT", "CUTOVER"); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Eventually(t, harness.Timeout, "Redis rejects writes", func() error {
-		_, err := app.Do("SET", "late", "v")
-		return testkit.Check(err != nil, "write succeeded")
-	})
-	killed.Kill9()
-	testkit.Eventually(t, harness.Timeout, "Redis accepts writes", func() error {
-		_, err := app.Do("SET", "last", "v")
-		return err
-	})
-	if out, err := runImport(t, "cutover", c.Nodes[c.WaitMaster(harness.Timeout)]); err != nil {
-		t.Fatal(out)
-	}
-	if got, want := harness.DialMaster(t, c).MustDo(t, "DBSIZE").Int(), testkit.MustDial(t, old.Addr()).MustDo(t, "DBSIZE").Int(); got != want || got < keys {
-		t.Errorf("cluster has %d keys, Redis has %d", got, want)
-	}
+	gate := &commandGate{t: t}
+	redis, h := startRedisSource(t, 1, gate), startImportTarget(t, 3)
+	h.follow(append(redis.flags(), "--by-scan")...)
+	book := startWriteBook(t, redis.addr(), h.Nodes[0].Addr(), h.Nodes[1].Addr(), h.Nodes[2].Addr())
+	book.awaitWrites(redis.addr())
+	held, wait := gate.hold(setFence, "SCAN"), h.begin("cutover")
+	held.await()
+	h.master().Kill9()
+	_, _ = wait()
+	h.await("confirmed", "yes")
+	book.awaitWrites(redis.addr())
+	h.runCleanly("cutover")
+	book.check(h.master().Addr())
 }

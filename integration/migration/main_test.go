@@ -1,5 +1,5 @@
 // Package migration_test tests the migration of data and configuration from Redis to Holdfast and
-// back, and the promotion of a standby cluster.
+// back.
 package migration_test
 
 import (

@@ -1,136 +1,346 @@
 package migration_test
 
 import (
-	"fmt"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/holdfast/holdfast/internal/security/pki"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/internal/testkit/dice"
-	"github.com/holdfast/holdfast/internal/testkit/differential"
+	"github.com/holdfast/holdfast/internal/testkit/deployment"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// redisReplica is a Redis server that replicates from a Holdfast node.
-type redisReplica struct {
-	c     *testkit.Cluster
-	node  int // index of the node that Redis replicates from
-	redis *testkit.Redis
+// P1, P8: a rollback under load leaves a working Sentinel deployment. All servers have the data and
+// their previous settings, and the replica that a failover promotes accepts writes.
+func TestRollbackRestoresSentinelDeployment(t *testing.T) {
+	harness.Parallel(t)
+	redis, h := startRedisSource(t, 3, nil, "min-replicas-to-write 1"), startImportTarget(t, 1)
+	h.follow(redis.flags()...)
+	book := startWriteBook(t, redis.addr(), h.master().Addr())
+	h.runCleanly("cutover")
+	redis.awaitMinReplicas(fenceReplicas)
+	h.do("SET", "login", "on Holdfast")
+	book.awaitWrites(h.master().Addr())
+	for _, m := range redis.Machines { // the default, which delays the full sync of the replicas
+		mustQueryData(t, m.Data, "CONFIG", "SET", "repl-diskless-sync-delay", "5")
+	}
+
+	h.runCleanly("rollback")
+	for _, m := range redis.Machines {
+		if got := string(mustQueryData(t, m.Data, "GET", "login").Text); got != "on Holdfast" {
+			t.Errorf("GET login on %s = %q", m.Data, got)
+		}
+	}
+	if err := redis.checkNamed(redis.addr()); err != nil {
+		t.Error(err)
+	}
+	redis.awaitMinReplicas("1")
+	book.check(redis.addr())
+	h.runCleanly("rollback") // repeating a completed rollback is harmless
+
+	h.killNodes()
+	redis.WaitHealthy(t)
+	checkBook(t, redis.failOver(), bookKey, book.acknowledged)
 }
 
-// waitSynced waits until the node has caught up with the master and Redis has caught up with the
-// node.
-func (w *redisReplica) waitSynced(t *testing.T) {
-	t.Helper()
-	r := testkit.MustDial(t, w.redis.Addr())
-	testkit.Eventually(t, harness.Timeout, "Redis has caught up", func() error {
-		master := testkit.MustDial(t, w.c.Nodes[w.c.WaitMaster(harness.Timeout)].Addr()).MustDo(t, "INFO", "replication")
-		node, err := testkit.Dial(w.c.Nodes[w.node].Addr(), harness.Timeout)
-		if err != nil {
-			return err
-		}
-		defer node.Close()
-		holdfast, err := node.Do("INFO", "replication")
-		if err != nil {
-			return err
-		}
-		redisInfo := r.MustDo(t, "INFO", "replication")
-		index, applied := infoLine(master, "master_repl_offset"), infoLine(holdfast, "master_repl_offset")
-		sent, got := infoLine(holdfast, "redis_stream_offset"), infoLine(redisInfo, "slave_repl_offset")
-		up := infoLine(redisInfo, "master_link_status")
-		return testkit.Check(index == applied && sent == got && up == "up" && infoLine(holdfast, "redis_stream_id") == infoLine(redisInfo, "master_replid"),
-			"master at %s, node at %s; stream at %s, Redis at %s; link %s", index, applied, sent, got, up)
+// failOver kills the master so that the Sentinels replace it, then restarts it as a replica and
+// returns the new master. Redis replicates asynchronously and would lose the latest writes, so
+// failOver first pauses writes until the replicas have all of them.
+func (s *redisSource) failOver() string {
+	s.t.Helper()
+	old := s.WaitHealthy(s.t)
+	master := s.Machines[old]
+	offset := func(addr string) string {
+		return infoLine(mustQueryData(s.t, addr, "INFO", "replication"), "master_repl_offset")
+	}
+	mustQueryData(s.t, master.Data, "CLIENT", "PAUSE", "60000", "WRITE")
+	for _, m := range s.Machines {
+		testkit.Eventually(s.t, harness.Timeout, "the replica has caught up", func() error {
+			return testkit.Check(offset(m.Data) == offset(master.Data), "not yet")
+		})
+	}
+	master.Kill()
+	next := s.Machines[s.WaitMaster(s.t, old)].Data
+	waitWritable(s.t, next)
+	s.rejoin(old, next)
+	return next
+}
+
+// rejoin restarts the machine of a former master, and makes its server a replica. The Sentinels
+// would take another 10 s to do so.
+func (s *redisSource) rejoin(i int, master string) {
+	s.t.Helper()
+	m := s.Machines[i]
+	m.Processes[serverProcess].Start()
+	s.awaitServer(i)
+	mustQueryData(s.t, m.Data, append([]string{"REPLICAOF"}, strings.Split(master, ":")...)...)
+	m.Processes[sentinelProcess].Start()
+	s.awaitNamed(master)
+}
+
+// P1: after a return to Redis, starting the cluster again leaves the Sentinels and the servers
+// alone, and the cluster does not serve its stale data. This also holds if the operator put Redis
+// back into service by hand.
+func TestRestartAfterReturnToRedisIsHarmless(t *testing.T) {
+	harness.Parallel(t)
+	t.Run("rollback", func(t *testing.T) {
+		harness.Parallel(t)
+		checkRestartIsHarmless(t, startRedisSource(t, 3, nil), "rolled back", func(_ *redisSource, h *importTarget) {
+			h.runCleanly("rollback")
+			h.killNodes()
+		})
+	})
+	t.Run("manual", func(t *testing.T) {
+		harness.Parallel(t)
+		forEachSource(t, func(t *testing.T, redis *redisSource) {
+			t.Helper()
+			checkRestartIsHarmless(t, redis, "without a rollback", returnByHand)
+		})
+	})
+	t.Run("manual with no Sentinel running", func(t *testing.T) {
+		harness.Parallel(t)
+		forEachSource(t, func(t *testing.T, redis *redisSource) {
+			t.Helper()
+			checkRestartIsHarmless(t, redis, "without a rollback", returnAfterLoss)
+		})
 	})
 }
 
-func infoLine(info testkit.Reply, name string) string {
-	_, rest, _ := strings.Cut(string(info.Text), "\n"+name+":")
-	value, _, _ := strings.Cut(rest, "\r")
-	return value
+// returnAfterLoss stops the cluster and the Sentinels, and lifts the fences as docs/migration.md
+// describes. Redis has never replicated from the cluster, so it still has the cluster's epoch.
+func returnAfterLoss(redis *redisSource, h *importTarget) {
+	h.killNodes()
+	redis.killSentinels()
+	for _, m := range redis.Machines {
+		mustQueryData(redis.t, m.Data, "CONFIG", "SET", "min-replicas-to-write", "0")
+		mustQueryData(redis.t, m.Data, "CONFIG", "REWRITE")
+	}
 }
 
-// compare checks that redis has the same data as the cluster.
-func (w *redisReplica) compare(t *testing.T, redis *testkit.Redis) {
-	t.Helper()
-	p := differential.Pair{Holdfast: harness.DialMaster(t, w.c), Redis: testkit.MustDial(t, redis.Addr())}
-	for _, db := range []string{"0", "1", "2"} {
-		if _, diff := p.DiffDatabase(t, db); diff != "" {
-			t.Fatal(diff)
+// returnByHand puts Redis back into service without telling the cluster, and stops the cluster.
+func returnByHand(redis *redisSource, h *importTarget) {
+	redis.killSentinels()
+	redis.replicateFrom(h.master())
+	h.killNodes()
+	redis.do("REPLICAOF", "NO", "ONE")
+	redis.do("CONFIG", "SET", "min-replicas-to-write", "0")
+	redis.do("CONFIG", "REWRITE")
+	if len(redis.Machines) > 1 {
+		for i := range redis.Machines {
+			redis.awaitServer(i)
 		}
-	}
-	if _, diff := p.Compare(t, [][]string{{"FCALL_RO", "answer", "0"}}); diff != "" {
-		t.Error(diff)
+		redis.startSentinels()
 	}
 }
 
-// write runs n random commands on the cluster.
-func (w *redisReplica) write(t *testing.T, d dice.Dice, n int) {
+func checkRestartIsHarmless(t *testing.T, redis *redisSource, reason string, returnToRedis func(*redisSource, *importTarget)) {
 	t.Helper()
-	if _, err := harness.DialMaster(t, w.c).Pipeline(d.Commands(n)...); err != nil {
+	h := startImportTarget(t, 1)
+	redis.do("MSET", "session:ada", "in", "session:bob", "in")
+	h.follow(redis.flags()...)
+	h.runCleanly("cutover")
+	returnToRedis(redis, h)
+	redis.do("DEL", "session:ada")
+	book := startWriteBook(t, redis.addr())
+
+	h.startNodes()
+	h.await("reason", reason)
+	h.awaitPolls()
+	if err := redis.checkNamed(redis.addr()); err != nil {
+		t.Error(err)
+	}
+	checkRejectsWrites(t, h.master().Addr())
+	if r, err := queryData(h.master().Addr(), "GET", "session:ada"); err == nil {
+		t.Errorf("the cluster serves a revoked session: %v", r)
+	}
+	book.check(redis.addr())
+}
+
+// P1: a cluster without an import hands over to a Redis replica under load. The fence does not
+// expire, so the operator may take any amount of time to stop the cluster.
+func TestRollbackToReplicaFencesClusterForGood(t *testing.T) {
+	harness.Parallel(t)
+	redis, h := startRedisSource(t, 1, nil), startImportTarget(t, 1)
+	h.refuse("is not a replica of this cluster", "rollback", "--to", redis.addr())
+	redis.replicateFrom(h.master())
+	book := startWriteBook(t, redis.addr(), h.master().Addr())
+	book.awaitWrites(h.master().Addr())
+	h.runCleanly("rollback", "--to", redis.addr())
+	book.awaitWrites(redis.addr())
+	h.do("CLIENT", "UNPAUSE")
+	checkRejectsWrites(t, h.master().Addr())
+	h.killNodes()
+	h.startNodes()
+	checkRejectsWrites(t, h.master().Addr())
+	book.check(redis.addr())
+
+	redis.Machines[0].Kill()
+	redis.Machines[0].Start()
+	waitWritable(t, redis.addr())
+	redis.awaitMinReplicas("0")
+}
+
+var rollbackSteps = []faultStep{
+	{"starting replication", []string{"REPLICAOF 127"}, false},
+	{"catching up while the cluster serves", []string{"REPLICAOF 127", "INFO replication"}, false},
+	{"catching up with the fenced cluster", []string{"REPLICAOF 127", "REPLICAOF 127"}, true},
+	{"detaching", []string{"REPLICAOF NO ONE"}, false},
+	{"lifting the fence", []string{liftFence}, true},
+	{"saving the settings", []string{liftFence, "CONFIG REWRITE"}, false},
+	{"recording the epoch", []string{"FUNCTION LOAD"}, false},
+}
+
+// P1, P8: either side may be killed at any step of a rollback. Repeating the command completes it,
+// and no acknowledged write is lost.
+func TestRollbackSurvivesKillAtEachStep(t *testing.T) {
+	harness.Parallel(t)
+	forEachFault(t, rollbackSteps, func(t *testing.T, sequence []string, killRedis bool) {
+		t.Helper()
+		gate := &commandGate{t: t}
+		redis, h := startRedisSource(t, 1, gate), startImportTarget(t, 1)
+		h.follow(redis.flags()...)
+		book := startWriteBook(t, redis.addr(), h.master().Addr())
+		h.runCleanly("cutover")
+		book.awaitWrites(h.master().Addr())
+		held, wait := gate.hold(sequence...), h.begin("rollback")
+		held.await()
+		if killRedis {
+			redis.Machines[0].Kill()
+		} else {
+			h.killNodes()
+		}
+		held.deliver()
+		if out, err := wait(); err == nil {
+			t.Fatalf("the rollback succeeded: %s", out)
+		}
+		if killRedis {
+			redis.Machines[0].Start()
+			redis.awaitServer(0)
+		}
+		h.startNodes()
+		h.runCleanly("rollback")
+		redis.awaitMinReplicas("0")
+		book.check(redis.addr())
+
+		redis.Machines[0].Kill()
+		redis.Machines[0].Start()
+		waitWritable(t, redis.addr())
+	})
+}
+
+// P1, P8: if a replica and a Sentinel are down, a rollback still returns the applications to Redis.
+// The cluster reports what is left, and its next master completes it when the machine returns.
+func TestRollbackCompletesWhenMachineReturns(t *testing.T) {
+	harness.Parallel(t)
+	redis, h := startRedisSource(t, 3, nil), startImportTarget(t, 3)
+	h.follow(redis.flags()...)
+	h.runCleanly("cutover")
+	book := startWriteBook(t, redis.addr(), h.Nodes[0].Addr(), h.Nodes[1].Addr(), h.Nodes[2].Addr())
+	book.awaitWrites(h.master().Addr())
+	down := redis.Machines[2]
+	down.Kill()
+	h.refuse(down.Data, "rollback")
+	book.awaitWrites(redis.addr())
+	redis.awaitNamed(redis.addr())
+	h.await("phase", "releasing")
+
+	h.master().Kill9()
+	h.await("problem", down.Sentinel)
+	down.Start()
+	h.await("reason", "rolled back")
+	redis.awaitMinReplicas("0")
+	redis.awaitNamed(redis.addr())
+	book.check(redis.addr())
+}
+
+// A Redis server that has a password but no masterauth can replicate from the cluster, whether or
+// not the cluster has a password.
+func TestRollbackSuppliesCredentials(t *testing.T) {
+	harness.Parallel(t)
+	for _, directive := range []string{"requirepass", "masterauth"} {
+		t.Run("cluster with "+directive, func(t *testing.T) {
+			harness.Parallel(t)
+			redis := startRedisSource(t, 1, nil)
+			h := startImportTargetWith(t, testkit.ClusterOptions{Size: 1, Args: []string{"--" + directive, deployment.DataPassword}})
+			h.follow(redis.flags()...)
+			book := startWriteBook(t, redis.addr(), h.master().Addr())
+			h.runCleanly("cutover")
+			book.awaitWrites(h.master().Addr())
+			h.runCleanly("rollback")
+			book.check(redis.addr())
+		})
+	}
+}
+
+// The ACL rules that the cluster's user needs on a Redis 7 server.
+const (
+	// importRules suffice for an import and a cutover.
+	importRules = "+psync +replconf +info +time +acl|list +client|setname +client|list +client|kill +client|pause +client|unpause " +
+		"+config|get +config|set +config|rewrite +function|list +function|load +function|delete"
+	rollbackRules = "+replicaof"
+	scanRules     = "~* +select +scan +dump +pttl +exists"
+
+	restrictedUser = "user importer on >secret " + importRules + " " + rollbackRules
+)
+
+// An import, a cutover and a rollback work over TLS with a user that has minimal permissions.
+func TestRoundTripWithTLSAndRestrictedUser(t *testing.T) {
+	harness.Parallel(t)
+	authority, err := pki.OpenAuthority(filepath.Join(t.TempDir(), "certs"), time.Now())
+	if err != nil {
 		t.Fatal(err)
 	}
+	issued, err := authority.Issue(pki.Request{Name: "node", Node: true, Addresses: []string{"127.0.0.1"}, Validity: 24 * time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	port := testkit.Ports(t)
+	flags := []string{"--tls-port", strconv.Itoa(port), "--masteruser", "importer", "--masterauth", "secret"}
+	var directives []string
+	for name, value := range map[string]string{
+		"tls-replication": "yes", "tls-ca-cert-file": filepath.Join(issued.Dir, pki.AuthorityFile),
+		"tls-cert-file": filepath.Join(issued.Dir, pki.CertFile), "tls-key-file": filepath.Join(issued.Dir, pki.KeyFile),
+	} {
+		flags, directives = append(flags, "--"+name, value), append(directives, name+" "+value)
+	}
+	redis := startRedisSource(t, 1, nil, append(directives, "tls-port "+strconv.Itoa(port+1), restrictedUser)...)
+	h := startImportTarget(t, 1, flags...)
+	redis.startLoneSentinel(append(directives, "tls-port "+strconv.Itoa(port+2), "tls-replication no")...)
+	h.refuse("set port 0", "start", "--from-sentinel", testkit.Loopback(port+2), "--name", testkit.MasterName)
+	redis.killSentinels()
+	h.follow("--from", testkit.Loopback(port+1))
+	book := startWriteBook(t, redis.addr(), h.master().Addr())
+	h.runCleanly("cutover")
+	book.awaitWrites(h.master().Addr())
+	h.runCleanly("rollback")
+	book.check(redis.addr())
+	redis.checkNothingDenied()
 }
 
-// P1, P4: rolling back to Redis is possible. A Redis server that replicates from a node keeps all
-// of the cluster's data and expire times, even if the master or that node is killed. Once promoted,
-// the Redis server accepts writes.
-func TestRedisReplicatesFromCluster(t *testing.T) {
+// The cluster's user exists only on the Redis servers, so it must not be used to log in to a
+// Sentinel that requires no password.
+func TestRestrictedUserWorksWithPasswordlessSentinel(t *testing.T) {
 	harness.Parallel(t)
-	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
-	d := dice.New(*differential.Seed)
-	w := redisReplica{c: harness.StartCluster(t, testkit.ClusterOptions{}), redis: testkit.StartRedis(t)}
-	app := harness.DialMaster(t, w.c)
-	app.MustDo(t, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='answer', callback=function() return 42 end, flags={'no-writes'}}")
-	w.write(t, d, differential.CommandsPerRound)
-	first := w.c.WaitMaster(harness.Timeout)
-	w.node = (first + 1) % 3
-	conn := testkit.MustDial(t, w.redis.Addr())
-	conn.MustDo(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(w.c.Nodes[w.node].Port))
-	for range harness.Pick(2, 200) {
-		w.write(t, d, differential.CommandsPerRound)
-		w.waitSynced(t)
-		w.compare(t, w.redis)
-	}
+	redis := startRedisSource(t, 1, nil, restrictedUser)
+	redis.startLoneSentinel()
+	h := startImportTargetWith(t, testkit.ClusterOptions{Size: 1, Args: []string{
+		"--requirepass", deployment.DataPassword, "--masteruser", "importer", "--masterauth", "secret",
+	}})
+	h.follow(redis.flags()...)
+	h.runCleanly("cutover")
+	redis.awaitNamed(h.master().Addr())
+	h.runCleanly("rollback")
+	redis.awaitNamed(redis.addr())
+	redis.checkNothingDenied()
+}
 
-	w.c.Nodes[first].Kill9()
-	w.write(t, d, differential.CommandsPerRound)
-	w.c.Nodes[first].Start()
-	w.waitSynced(t)
-	w.compare(t, w.redis)
-	about := testkit.MustDial(t, w.c.Nodes[w.node].Addr())
-	if n := infoLine(about.MustDo(t, "INFO", "stats"), "sync_full"); n != "1" {
-		t.Errorf("sync_full = %s, want 1: a failover must not cause a full sync", n)
+// checkNothingDenied checks that the first server has not denied any command.
+func (s *redisSource) checkNothingDenied() {
+	s.t.Helper()
+	if denied := s.do("ACL", "LOG"); len(denied.Elems) > 0 {
+		s.t.Errorf("ACL LOG = %v", denied)
 	}
-
-	about.MustDo(t, "CLIENT", "KILL", "TYPE", "replica")
-	w.write(t, d, differential.CommandsPerRound)
-	w.waitSynced(t)
-	w.compare(t, w.redis)
-	if n := infoLine(about.MustDo(t, "INFO", "stats"), "sync_partial_ok"); n != "1" {
-		t.Errorf("sync_partial_ok = %s, want 1", n)
-	}
-
-	w.c.Nodes[w.node].Kill9()
-	w.write(t, d, differential.CommandsPerRound)
-	w.c.Nodes[w.node].Start()
-	w.c.WaitHealthy(harness.Timeout)
-	w.waitSynced(t)
-	w.compare(t, w.redis)
-
-	file := filepath.Join(t.TempDir(), "dump.rdb")
-	out, err := exec.CommandContext(t.Context(), "redis-cli", "-p", strconv.Itoa(w.c.Nodes[first].Port), "--rdb", file).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	w.compare(t, testkit.StartRedis(t, "--dir", filepath.Dir(file)))
-
-	roles := fmt.Sprint(harness.DialMaster(t, w.c).MustDo(t, "ROLE"))
-	if port := strconv.Itoa(w.redis.Port); strings.Contains(roles, port) {
-		t.Errorf("ROLE lists the Redis server as a replica: %s", roles)
-	}
-	conn.MustDo(t, "REPLICAOF", "NO", "ONE")
-	conn.MustDo(t, "SET", "own", "v")
 }

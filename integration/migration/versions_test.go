@@ -72,13 +72,6 @@ var blocking = strings.Fields("BLPOP BRPOP BRPOPLPUSH BLMOVE BLMPOP BZPOPMIN BZP
 // Before Redis 7.0, DECRBY accepts minNumber even though it cannot be negated.
 const minNumber = "-9223372036854775808"
 
-// importACL holds the ACL rules that the importer needs on the source, keyed by whether the source
-// is Redis 7 or later. See docs/migration.md.
-var importACL = map[bool][]string{
-	true:  {"+psync", "+replconf", "+ping", "+info", "+client", "+config"},
-	false: {"~*", "+psync", "+replconf", "+ping", "+info", "+client", "+config", "+select", "+scan", "+dump", "+pttl", "+exists"},
-}
-
 const applicationPassword = "secret of the applications"
 
 const asReplica = "a replica of the cluster"
@@ -108,7 +101,11 @@ func TestImportFromEveryVersion(t *testing.T) {
 			redis := testkit.StartRedisBinary(t, old.path, options...)
 			s := versionTest{t, differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, redis.Addr())}, old, c.Nodes[0], dice.New(*differential.Seed)}
 			s.Redis.MustDo(t, "CONFIG", "SET", "requirepass", applicationPassword)
-			s.Redis.MustDo(t, append([]string{"ACL", "SETUSER", user, "on", ">" + password}, importACL[old.major >= 7]...)...)
+			rules := importRules
+			if old.major < 7 { // these versions are scanned, and lack ACL rules for most subcommands
+				rules = scanRules + " +info +time +acl +client +config"
+			}
+			s.Redis.MustDo(t, append([]string{"ACL", "SETUSER", user, "on", ">" + password}, strings.Fields(rules)...)...)
 			s.importLive(redis.Addr())
 			s.importFiles()
 			if old.major >= 7 {
@@ -148,22 +145,32 @@ func (s *versionTest) importLive(addr string) {
 	s.Helper()
 	s.write(s.Redis)
 	s.Redis.MustDo(s, "XADD", "queue", "*", "f", "v")
-	if out := s.run("start", "--from", addr); !strings.Contains(out, "1 × stream") {
+	if out := s.run("start", "--from", addr, "--accept-limits"); !strings.Contains(out, "1 × stream") {
 		s.Fatalf("import of a stream printed %s", out)
 	}
 	s.Redis.MustDo(s, "DEL", "queue")
-	out := s.run("start", "--from", addr)
+	out := s.run("start", "--from", addr, "--accept-limits")
 	testkit.Eventually(s, harness.Timeout, "the import is following", func() error {
 		status := s.run("status")
 		return testkit.Check(strings.Contains(status, " following\n"), "%s%s", out, status)
 	})
 	s.write(s.Redis)
-	args := []string{"cutover"}
-	out = s.run(args...)
-	if status := s.run("status"); !strings.Contains(status, " done\n") {
+	if s.old.major < 7 { // scripts ignore the fence
+		s.Redis.MustDo(s, "EVAL", "return 1", "0")
+		if out = s.run("cutover"); !strings.Contains(out, "--stopped") {
+			s.Fatal(out)
+		}
+		out = s.run("cutover", "--stopped")
+	} else {
+		out = s.run("cutover")
+	}
+	if status := s.run("status"); !strings.Contains(status, " primary\n") {
 		s.Fatal(out, status)
 	}
-	s.Redis = testkit.MustDial(s, addr) // the cutover closed all connections
+	if out := s.run("finish"); out != "OK\n" {
+		s.Fatal(out)
+	}
+	s.Redis, s.Holdfast = testkit.MustDial(s, addr), testkit.MustDial(s, s.node.Addr()) // the import closed all connections
 	s.Redis.MustDo(s, "AUTH", applicationPassword)
 	s.compareAll("the running server")
 	if _, err := s.Redis.Do("SET", "late", "v"); err == nil {

@@ -249,6 +249,17 @@ func (c *Client) acknowledged() int {
 	return len(c.acks)
 }
 
+// Acknowledged returns the results of all acknowledged increments, in chronological order.
+func (c *Client) Acknowledged() []int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	values := make([]int64, len(c.acks))
+	for i, a := range c.acks {
+		values[i] = a.value
+	}
+	return values
+}
+
 // AcknowledgedUpTo returns the number of acknowledged increments whose result was at most limit.
 func (c *Client) AcknowledgedUpTo(limit int64) (n int) {
 	c.mu.Lock()
