@@ -63,7 +63,7 @@ func TestRestoredClusterStaysFenced(t *testing.T) {
 		}
 		a.expectFenced()
 		a.waitVerdict("restored from a backup")
-		b.waitField("problem", "the other cluster is not replicating")
+		b.waitField("problem", "the other cluster has left the pair")
 		a.refuse("standby unfence --accept-loss", "running and serving clients")
 		a.refuse("standby start --from "+b.addr, "--discard")
 		a.follow(b, "--discard")

@@ -38,7 +38,9 @@ func (m *Importer) standbyProblem(pollErr error) error {
 	switch in := m.exchanger.recent(); {
 	case in == nil:
 		return pollErr
-	case !in.Replicating || in.Peer != m.cfg.Cluster.ID():
+	case in.Peer != m.cfg.Cluster.ID():
+		return errors.New("the other cluster has left the pair; run \"holdfast standby start\" there, or \"holdfast standby dissolve\" here")
+	case !in.Replicating:
 		return errors.New("the other cluster is not replicating; run \"holdfast standby start\" there, or \"holdfast standby dissolve\" here")
 	}
 	return nil
