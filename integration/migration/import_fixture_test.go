@@ -42,12 +42,14 @@ func mustDialData(t *testing.T, addr string) *testkit.Client {
 
 // queryData sends a command over a new connection, because a change of owner closes existing ones.
 func queryData(addr string, args ...string) (testkit.Reply, error) {
-	c, err := dialData(addr)
-	if err != nil {
-		return testkit.Reply{}, err
-	}
-	defer c.Close()
-	return c.Do(args...)
+	return harness.RetryIfClosed(func() (testkit.Reply, error) {
+		c, err := dialData(addr)
+		if err != nil {
+			return testkit.Reply{}, err
+		}
+		defer c.Close()
+		return c.Do(args...)
+	})
 }
 
 func mustQueryData(t *testing.T, addr string, args ...string) testkit.Reply {

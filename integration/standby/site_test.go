@@ -86,6 +86,10 @@ func (s *site) kill() {
 
 // query sends a command to a node on a new connection.
 func (s *site) query(n *testkit.Node, args ...string) (testkit.Reply, error) {
+	return harness.RetryIfClosed(func() (testkit.Reply, error) { return s.queryOnce(n, args) })
+}
+
+func (s *site) queryOnce(n *testkit.Node, args []string) (testkit.Reply, error) {
 	c, err := testkit.Dial(n.Addr(), harness.Timeout)
 	if err != nil {
 		return testkit.Reply{}, err
