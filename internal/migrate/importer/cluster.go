@@ -248,8 +248,8 @@ func isRefusal(err error) bool {
 	return untrusted || ok && op.Op == "remote error" // a TLS alert
 }
 
-// lastCurrent returns the latest cluster time at which no other cluster is known to have accepted
-// writes. It is in the past if the peer was promoted while the clusters could not communicate.
+// lastCurrent returns the cluster time up to which this cluster has all acknowledged writes. That
+// is the current time, or the time of the peer's promotion if it happened during a partition.
 func (x *exchanger) lastCurrent() int64 {
 	now := x.m.cfg.Log.Now()
 	if in := x.recent(); in != nil && in.Writable {

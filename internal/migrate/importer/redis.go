@@ -204,7 +204,8 @@ func (r *redisContact) checkEpoch(ctx context.Context, s *ownership.State) error
 		return nil
 	}
 	epoch, holder, err := r.readEpoch(ctx, r.held[0].Client)
-	if err == nil && (epoch != s.Epoch || holder == ownership.HeldByOther || s.Owner != (holder == ownership.HeldBySelf)) {
+	recorded := s.Owner && holder == ownership.HeldBySelf || !s.Owner && holder == ownership.HeldByRedis
+	if err == nil && (epoch != s.Epoch || !recorded) {
 		return fmt.Errorf("the Redis server has not recorded this cluster's epoch %d", s.Epoch)
 	}
 	return err

@@ -29,7 +29,7 @@ const (
 
 // sentinel is a connection to one of the source's Sentinels.
 type sentinel struct {
-	*psyncclient.Client        // nil if err is set
+	*psyncclient.Client        // nil if the connection failed
 	addr, name          string // of the Sentinel, and of the monitored master
 	master              string // the address that the Sentinel gives to applications
 	err                 error
