@@ -18,6 +18,8 @@ contents:
   - {src: "${STAGE}/completion.zsh", dst: /usr/share/zsh/site-functions/_holdfast, expand: true, file_info: {mode: 0644}}
   - {src: "${STAGE}/completion.fish", dst: /usr/share/fish/vendor_completions.d/holdfast.fish, expand: true, file_info: {mode: 0644}}
   - {src: docs/*.md, dst: /usr/share/doc/holdfast/, file_info: {mode: 0644}}
+  - {src: docs/guides/*.md, dst: /usr/share/doc/holdfast/guides/, file_info: {mode: 0644}}
+  - {src: docs/reference/*.md, dst: /usr/share/doc/holdfast/reference/, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/holdfast/copyright, file_info: {mode: 0644}}
   - {src: deploy/packages/holdfast.conf, dst: /etc/holdfast/holdfast.conf, type: config|noreplace, file_info: {mode: 0640, group: holdfast}}
   - {src: deploy/packages/secrets, dst: /etc/holdfast/secrets, type: config|noreplace, file_info: {mode: 0600}}

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-var writeOutages = flag.Bool("write-outages", false, "write the outage table to docs/clients.md (requires HOLDFAST_FULL=1)")
+var writeOutages = flag.Bool("write-outages", false, "write the outage table to docs/guides/clients.md (requires HOLDFAST_FULL=1)")
 
 var onlyClients = flag.String("clients", "", "run only the clients whose names match this regular expression")
 

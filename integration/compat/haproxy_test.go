@@ -15,11 +15,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// documentedProxy adapts the HAProxy configuration in docs/clients.md to s. It returns the
+// documentedProxy adapts the HAProxy configuration in docs/guides/clients.md to s. It returns the
 // configuration and the proxy's listen address.
 func documentedProxy(t testing.TB, s *deployment.System) (config, addr string) {
 	t.Helper()
-	text, err := os.ReadFile(harness.RepoPath("docs/clients.md"))
+	text, err := os.ReadFile(harness.RepoPath("docs/guides/clients.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func documentedProxy(t testing.TB, s *deployment.System) (config, addr string) {
 	}
 	for i := 0; i < len(changes); i += 2 {
 		if strings.Count(config, changes[i]) != 1 {
-			t.Fatalf("HAProxy configuration in docs/clients.md must contain %s exactly once:\n%s", changes[i], config)
+			t.Fatalf("HAProxy configuration in docs/guides/clients.md must contain %s exactly once:\n%s", changes[i], config)
 		}
 	}
 	return strings.NewReplacer(changes...).Replace(config), addr
@@ -70,7 +70,7 @@ func waitProxyReady(t testing.TB, addr string) {
 }
 
 // P1, P8: clients behind HAProxy keep working after a handover and a master crash, and lose no
-// writes. The test uses the configuration in docs/clients.md, both with and without on-marked-down,
+// writes. The test uses the configuration in docs/guides/clients.md, both with and without on-marked-down,
 // which operators often omit. The clients keep using a connection as long as they get replies on
 // it, even READONLY errors.
 func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {

@@ -127,7 +127,7 @@ func diffOutlines(ours, theirs []string) (differences []string) {
 }
 
 // documented lists the known differences from redis-sentinel 7.0.15 by command. It maps each line
-// from diffOutlines to the phrase in docs/clients.md that describes it.
+// from diffOutlines to the phrase in docs/guides/clients.md that describes it.
 var documented = map[string]map[string]string{
 	"INFO": {
 		"no atomicvar_api c11-builtin":                            "`atomicvar_api`",
@@ -237,7 +237,7 @@ func (o *redisSentinels) waitFlags(t testing.TB, addr, slave, sentinel string) {
 
 // P8: replies to SENTINEL, INFO, ROLE and HELLO have the same fields, order and types as
 // redis-sentinel's, in RESP2 and RESP3, both when all nodes are healthy and when one is down.
-// docs/clients.md lists the exceptions. The test retries if either master changes or a Redis
+// docs/guides/clients.md lists the exceptions. The test retries if either master changes or a Redis
 // Sentinel enters TILT mode.
 func TestSentinelPortMatchesRedis(t *testing.T) {
 	harness.Parallel(t)
@@ -264,7 +264,7 @@ func compareSentinelPorts(t testing.TB) {
 	}
 	compareAll(t, ours, theirs, seen)
 
-	text, err := os.ReadFile(harness.RepoPath("docs/clients.md"))
+	text, err := os.ReadFile(harness.RepoPath("docs/guides/clients.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -275,7 +275,7 @@ func compareSentinelPorts(t testing.TB) {
 				t.Errorf("%s: documented difference not observed: %s", line, difference)
 			}
 			if !strings.Contains(chapter, fields) {
-				t.Errorf("docs/clients.md does not mention %s, a difference in %s", fields, line)
+				t.Errorf("docs/guides/clients.md does not mention %s, a difference in %s", fields, line)
 			}
 		}
 	}

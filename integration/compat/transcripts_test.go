@@ -16,7 +16,7 @@ import (
 
 // transcript holds the exact commands that a library sends on a new connection and what its parser
 // requires of each reply. These libraries cannot be installed in the test environment, so the
-// transcripts were derived from their source code; docs/clients.md lists the versions.
+// transcripts were derived from their source code; docs/guides/clients.md lists the versions.
 type transcript struct {
 	client string
 	port   string // sentinel, master or replica
@@ -41,7 +41,7 @@ type expectation struct {
 	replicas []string
 }
 
-// transcripts lists the libraries in the same order as docs/clients.md.
+// transcripts lists the libraries in the same order as docs/guides/clients.md.
 var transcripts = []transcript{
 	{"Jedis, RESP3", "sentinel", []step{
 		{"HELLO 3 AUTH default P", hello("sentinel", "")},

@@ -29,23 +29,23 @@ func packagedFile(t testing.TB, path string) []byte {
 	return text
 }
 
-// migrationCommands returns the holdfast command lines in docs/migration.md that check the config
+// migrationCommands returns the holdfast command lines in docs/guides/migrate.md that check the config
 // files and start a node. It skips the import commands.
 func migrationCommands(t testing.TB) (check, start []string) {
 	t.Helper()
 	var found [][]string
-	for line := range strings.Lines(harness.ReadRepoFile(t, "docs/migration.md")) {
+	for line := range strings.Lines(harness.ReadRepoFile(t, "docs/guides/migrate.md")) {
 		if fields := strings.Fields(line); len(fields) > 0 && fields[0] == "holdfast" && fields[1] != "import" {
 			found = append(found, fields[1:])
 		}
 	}
 	if len(found) != 2 {
-		t.Fatalf("docs/migration.md has the commands %q, want 2", found)
+		t.Fatalf("docs/guides/migrate.md has the commands %q, want 2", found)
 	}
 	return found[0], found[1]
 }
 
-// The commands in docs/migration.md start a node from the unmodified config files that ship with
+// The commands in docs/guides/migrate.md start a node from the unmodified config files that ship with
 // Debian's redis-server and redis-sentinel packages. The node runs as a daemon and uses Redis's
 // directories. CONFIG REWRITE preserves the comments in the files.
 func TestPackagedFilesStartANode(t *testing.T) {

@@ -109,7 +109,7 @@ func TestRestartAfterReturnToRedisIsHarmless(t *testing.T) {
 	})
 }
 
-// returnAfterLoss stops the cluster and the Sentinels, and lifts the fences as docs/migration.md
+// returnAfterLoss stops the cluster and the Sentinels, and lifts the fences as docs/guides/migrate.md
 // describes. Redis has never replicated from the cluster, so it still has the cluster's epoch.
 func returnAfterLoss(redis *redisSource, h *importTarget) {
 	h.killNodes()

@@ -92,10 +92,10 @@ func TestPeerUserNeedsExactlyTheseRules(t *testing.T) {
 	}
 	a.expect("GET promotions", `"2"`)
 
-	documented := harness.Between(t, harness.ReadRepoFile(t, "docs/disaster-recovery.md"), "ACL SETUSER repl ", "\n")
+	documented := harness.Between(t, harness.ReadRepoFile(t, "docs/guides/disaster-recovery.md"), "ACL SETUSER repl ", "\n")
 	for rule := range strings.FieldsSeq(peerRules) {
 		if !slices.Contains(strings.Fields(documented), rule) {
-			t.Errorf("docs/disaster-recovery.md does not list %s", rule)
+			t.Errorf("docs/guides/disaster-recovery.md does not list %s", rule)
 		}
 		a.do("ACL SETUSER peer -@all " + strings.Replace(peerRules, rule, "", 1))
 		r, _ := b.try("STANDBY START " + a.addr + " DISCARD")

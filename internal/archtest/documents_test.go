@@ -15,7 +15,7 @@ import (
 )
 
 // generated lists the generated documents, which other tests keep up to date.
-var generated = []string{"docs/commands.md", "docs/configuration.md", "docs/metrics.md"}
+var generated = []string{"docs/reference/commands.md", "docs/reference/configuration.md", "docs/reference/metrics.md"}
 
 var (
 	codeBlock  = regexp.MustCompile("(?s)```.*?```")
@@ -36,7 +36,7 @@ func checkDocuments(t *testing.T, root fs.FS) []string {
 	t.Helper()
 	sources := parse(t, root)
 	var violations []string
-	for _, pattern := range []string{"*.md", "docs/*.md", "docs/adr/*.md", "*/README.md", "*/*/README.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md", "*/README.md", "*/*/README.md"} {
 		names, err := fs.Glob(root, pattern)
 		if err != nil {
 			t.Fatal(err)

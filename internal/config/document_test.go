@@ -38,10 +38,10 @@ every node* means that you must keep the values equal yourself, by sending CONFI
 Nodes compare these values and warn about differences (~holdfast_settings_differ~).
 
 Redis directives that Holdfast does not have are accepted; they are listed at the end. To start a node
-with the config files of an existing installation, see [migration.md](migration.md).
+with the config files of an existing installation, see [migration.md](../guides/migrate.md).
 `
 
-// document generates the contents of docs/configuration.md.
+// document generates the contents of docs/reference/configuration.md.
 func document() string {
 	var b strings.Builder
 	b.WriteString(strings.ReplaceAll(preamble, "~", "`"))
@@ -121,9 +121,9 @@ func reasons() (list []reason) {
 	return list
 }
 
-// docs/configuration.md matches the directive table.
+// docs/reference/configuration.md matches the directive table.
 func TestConfigurationDocument(t *testing.T) {
-	testkit.CheckDocument(t, "configuration.md", document(), *rewrite)
+	testkit.CheckDocument(t, "reference/configuration.md", document(), *rewrite)
 }
 
 // Every directive is documented, and names, aliases and environment variables are unique.

@@ -30,7 +30,7 @@ var reasons = []struct{ which, why string }{
 	{"hotkeys", "Added in Redis 8.6. Use SLOWLOG to find slow commands."},
 	{"bgrewriteaof", "There is no append-only file. Every write is stored in the log of a majority of nodes before it is acknowledged."},
 	{"module", "Modules are not supported."},
-	{"migrate", "Use DUMP and RESTORE to copy keys between servers, or `holdfast import` to [import the keys of a Redis server](migration.md#copy-the-keys)."},
+	{"migrate", "Use DUMP and RESTORE to copy keys between servers, or `holdfast import` to [import the keys of a Redis server](../guides/migrate.md#copy-the-keys)."},
 	{"pfdebug pfselftest", "These test Redis internals."},
 	{"lolwut", "It only draws a picture."},
 }
@@ -89,7 +89,7 @@ func reasonFor(t *testing.T, table *command.Table, c redisCommand, used map[stri
 // displayName formats a command name as users type it, such as "CONFIG GET".
 func displayName(name string) string { return strings.ToUpper(strings.ReplaceAll(name, "|", " ")) }
 
-// docs/compatibility.md matches the command tables and test data.
+// docs/reference/compatibility.md matches the command tables and test data.
 func TestCompatibilityDocumentIsGenerated(t *testing.T) {
 	var b bytes.Buffer
 	b.WriteString(`# Compatibility
@@ -104,7 +104,7 @@ scripts and random commands that cover all types, options and invalid arguments.
 	writeReplies(t, &b)
 	writeDescriptions(&b)
 	writeLibraries(t, &b)
-	testkit.CheckDocument(t, "compatibility.md", b.String(), *rewrite)
+	testkit.CheckDocument(t, "reference/compatibility.md", b.String(), *rewrite)
 }
 
 // writeCommands lists the supported Redis commands and explains why the others are unsupported.
@@ -226,7 +226,7 @@ func writeLibraries(t *testing.T, b *bytes.Buffer) {
 Each of these libraries stores the sessions of a web application on a cluster of three nodes with
 ` + "`replica-mode forward`" + `. Users log in and visit pages while the master is killed. No user is logged
 out, no session update is lost, and sessions expire on time. The test applications are in
-[integration/sessions](../integration/sessions). [clients.md](clients.md#session-libraries) lists
+[integration/sessions](../../integration/sessions). [clients.md](../guides/clients.md#session-libraries) lists
 the relevant settings.
 
 | library | version | finds the master by | runs in |

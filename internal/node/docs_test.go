@@ -20,7 +20,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "regenerate the generated documents")
 
-// docs/commands.md matches the command tables.
+// docs/reference/commands.md matches the command tables.
 func TestCommandsDocumentIsGenerated(t *testing.T) {
 	var b bytes.Buffer
 	b.WriteString("# Commands\n\nGenerated from the command tables by `make docs`; do not edit.\n\n" +
@@ -29,7 +29,7 @@ func TestCommandsDocumentIsGenerated(t *testing.T) {
 		"A *local* command affects only the connection or the node.\n")
 	writeTable(&b, "Data port", tables(t)["data"])
 	writeTable(&b, "Sentinel port", tables(t)["sentinel"])
-	testkit.CheckDocument(t, "commands.md", b.String(), *rewrite)
+	testkit.CheckDocument(t, "reference/commands.md", b.String(), *rewrite)
 }
 
 func writeTable(b *bytes.Buffer, title string, table *command.Table) {
@@ -101,7 +101,7 @@ func kindOf(name string) string {
 	return "gauge"
 }
 
-// docs/metrics.md matches the collectors.
+// docs/reference/metrics.md matches the collectors.
 func TestMetricsDocumentIsGenerated(t *testing.T) {
 	all := describeMetrics(t)
 	var b bytes.Buffer
@@ -113,5 +113,5 @@ func TestMetricsDocumentIsGenerated(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", name, kindOf(name), all[name][0], cell(all[name][1]))
 	}
-	testkit.CheckDocument(t, "metrics.md", b.String(), *rewrite)
+	testkit.CheckDocument(t, "reference/metrics.md", b.String(), *rewrite)
 }

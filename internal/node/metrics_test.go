@@ -87,7 +87,7 @@ var onlyOn = map[string]string{
 	"redis_connected_slave_offset_bytes": "master", "redis_connected_slave_lag_seconds": "master",
 }
 
-// A running node exposes exactly the metrics in docs/metrics.md, with the documented labels and
+// A running node exposes exactly the metrics in docs/reference/metrics.md, with the documented labels and
 // types, including the names that redis_exporter dashboards use.
 func TestMetricsPage(t *testing.T) {
 	t.Parallel()

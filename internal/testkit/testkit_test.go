@@ -310,13 +310,13 @@ func TestRetry(t *testing.T) {
 
 // CheckDocument detects a one-byte difference.
 func TestCheckDocumentDetectsStaleFile(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(testkit.Root(), "docs", "metrics.md"))
+	text, err := os.ReadFile(filepath.Join(testkit.Root(), "docs", "reference/metrics.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for want, stale := range map[string]bool{string(text): false, string(text) + "\n": true, "": true} {
 		r := &fakeTB{TB: t}
-		testkit.CheckDocument(r, "metrics.md", want, false)
+		testkit.CheckDocument(r, "reference/metrics.md", want, false)
 		if r.failed != stale {
 			t.Errorf("%d-byte document: stale = %v, want %v", len(want), r.failed, stale)
 		}

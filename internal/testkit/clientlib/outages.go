@@ -161,7 +161,7 @@ func (o *OutageTable) CompareWithRedis(t testing.TB) {
 	}
 }
 
-// String formats the table as Markdown for docs/clients.md.
+// String formats the table as Markdown for docs/guides/clients.md.
 func (o *OutageTable) String() string {
 	var b strings.Builder
 	b.WriteString("| client | version | crash | moves | majority back | lost | crash, Redis | moves, Redis | majority back, Redis | lost, Redis |\n")
@@ -184,16 +184,16 @@ func (s *outageStats) String() string {
 	}, " | ")
 }
 
-// Markers around the table in docs/clients.md.
+// Markers around the table in docs/guides/clients.md.
 const (
 	tableBegin = "<!-- outages: written by go test -run EveryClient ./integration/compat -write-outages -->\n"
 	tableEnd   = "<!-- end of outages -->\n"
 )
 
-// WriteToDocs writes the table into docs/clients.md.
+// WriteToDocs writes the table into docs/guides/clients.md.
 func (o *OutageTable) WriteToDocs(t testing.TB) {
 	t.Helper()
-	path := filepath.Join(testkit.Root(), "docs", "clients.md")
+	path := filepath.Join(testkit.Root(), "docs", "guides/clients.md")
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

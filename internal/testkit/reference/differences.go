@@ -1,7 +1,7 @@
 package reference
 
 // Data lists the ways in which the data port differs from redis-server 7.0.15. The list is
-// published in docs/compatibility.md.
+// published in docs/reference/compatibility.md.
 var Data = Differences{
 	"client":  {"subcommands": "includes subcommands added after Redis 7.0"},
 	"cluster": {"subcommands": "omits subcommands that reconfigure a Redis Cluster"},
