@@ -87,6 +87,7 @@ up() {
 	cat <<-TEXT
 
 	Three nodes are running. Data, logs and PID files are in run/; "make down" stops them.
+	The status page is at http://127.0.0.1:$(port 1 9121). To connect:
 
 	  redis-cli -p $(port 1 26379) SENTINEL GET-MASTER-ADDR-BY-NAME mymaster
 	  redis-cli -p $(master_port) SET greeting hello
@@ -119,11 +120,11 @@ status() {
 		if ! pid "$n" >/dev/null; then
 			echo "n$n  not running"
 		elif ! http_ok "$(port "$n" 9121)" /readyz; then
-			echo "n$n  not ready    port $(port "$n" 6379)  process $(pid "$n")"
+			echo "n$n  not ready    port $(port "$n" 6379)  pid $(pid "$n")"
 		elif [ "$n" = "$m" ]; then
-			echo "n$n  master       port $(port "$n" 6379)  Sentinel $(port "$n" 26379)  metrics $(port "$n" 9121)  process $(pid "$n")"
+			echo "n$n  master       port $(port "$n" 6379)  Sentinel $(port "$n" 26379)  metrics $(port "$n" 9121)  pid $(pid "$n")"
 		else
-			echo "n$n  replica      port $(port "$n" 6379)  Sentinel $(port "$n" 26379)  metrics $(port "$n" 9121)  process $(pid "$n")"
+			echo "n$n  replica      port $(port "$n" 6379)  Sentinel $(port "$n" 26379)  metrics $(port "$n" 9121)  pid $(pid "$n")"
 		fi
 	done
 }

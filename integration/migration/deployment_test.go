@@ -146,7 +146,7 @@ func (d *redisDeployment) redis(t testing.TB) *deployment.System {
 	return s
 }
 
-// holdfast installs Holdfast on the machines. It uses the README's command line, which passes only
+// holdfast installs Holdfast on the machines. It uses the guide's command line, which passes only
 // the existing config files.
 func (d *redisDeployment) holdfast(t testing.TB) *deployment.System {
 	t.Helper()
@@ -157,8 +157,8 @@ func (d *redisDeployment) holdfast(t testing.TB) *deployment.System {
 	for _, root := range d.roots {
 		harness.WriteExecutable(t, filepath.Join(root, harness.InstalledBinary), binary)
 	}
-	section := harness.Between(t, harness.ReadRepoFile(t, "README.md"), "\n### With the files of Redis and Sentinel\n", "\n### ")
-	command := strings.Fields(harness.Between(t, section, "\n```\n", "\n```\n"))
+	step := harness.Between(t, harness.ReadRepoFile(t, "docs/guides/migrate.md"), "**Start Holdfast**", "\n3. ")
+	command := strings.Fields(harness.Between(t, step, "```sh\n", "```\n"))
 	return d.system(t, "Holdfast", append([]string{harness.InstalledBinary}, command[1:]...))
 }
 
