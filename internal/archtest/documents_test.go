@@ -21,7 +21,9 @@ var (
 	codeBlock  = regexp.MustCompile("(?s)```.*?```")
 	codeSpan   = regexp.MustCompile("`[^`]+`")
 	goFile     = regexp.MustCompile(`\b(?:[a-z]+/)+\w+\.go\b`)
-	link       = regexp.MustCompile(`\]\(([^)#:\s]+)[^):\s]*\)`)
+	heading    = regexp.MustCompile(`(?m)^#+ (.+)$`)
+	notInSlug  = regexp.MustCompile(`[^\pL\pN _-]`)
+	link       = regexp.MustCompile(`\]\(([^)#:\s]*)(?:#([^):\s]+))?\)`)
 	quotation  = regexp.MustCompile(`"([^"]+)"`)
 	runPattern = regexp.MustCompile("-run '?([^' `]+)")
 	testedDir  = regexp.MustCompile(`\./([\w/]*\w)`)
@@ -46,12 +48,54 @@ func checkDocuments(t *testing.T, root fs.FS) []string {
 			if err != nil {
 				t.Fatal(err)
 			}
+			prose := codeBlock.ReplaceAllString(string(text), "")
+			violations = append(violations, checkLinks(root, name, prose)...)
 			if !slices.Contains(generated, name) {
-				violations = append(violations, checkDocument(root, sources, name, codeBlock.ReplaceAllString(string(text), ""))...)
+				violations = append(violations, checkDocument(root, sources, name, prose)...)
 			}
 		}
 	}
 	return violations
+}
+
+// checkLinks returns a violation for each relative link to a file or heading that does not exist.
+func checkLinks(root fs.FS, name, text string) (violations []string) {
+	for _, m := range link.FindAllStringSubmatch(codeSpan.ReplaceAllString(text, "code"), -1) {
+		file, anchor := name, m[2]
+		if m[1] != "" {
+			file = path.Join(path.Dir(name), m[1])
+		}
+		if _, err := fs.Stat(root, file); err != nil {
+			violations = append(violations, fmt.Sprintf("%s: file %s does not exist", name, file))
+		} else if anchor != "" && !hasAnchor(root, file, anchor) {
+			violations = append(violations, fmt.Sprintf("%s: %s has no heading #%s", name, file, anchor))
+		}
+	}
+	return violations
+}
+
+// hasAnchor reports whether a Markdown file has a heading to which GitHub gives that anchor.
+func hasAnchor(root fs.FS, file, anchor string) bool {
+	text, _ := fs.ReadFile(root, file) // a directory has no headings
+	return slices.ContainsFunc(heading.FindAllSubmatch(codeBlock.ReplaceAll(text, nil), -1), func(m [][]byte) bool {
+		return strings.ReplaceAll(notInSlug.ReplaceAllString(strings.ToLower(string(m[1])), ""), " ", "-") == anchor
+	})
+}
+
+// Every document is reachable from the index.
+func TestIndexListsAllDocuments(t *testing.T) {
+	index, err := fs.ReadFile(tree(), "docs/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, pattern := range []string{"docs/*.md", "docs/guides/*.md", "docs/reference/*.md"} {
+		names, _ := fs.Glob(tree(), pattern)
+		for _, name := range names {
+			if name != "docs/README.md" && !strings.Contains(string(index), "]("+strings.TrimPrefix(name, "docs/")) {
+				t.Errorf("docs/README.md does not link to %s", name)
+			}
+		}
+	}
 }
 
 // checkDocument returns the violations in a document whose code blocks have been removed.
@@ -65,11 +109,7 @@ func checkDocument(root fs.FS, sources []source, name, text string) (violations 
 			addf("line is too long (%d characters): %s", n, line)
 		}
 	}
-	files := goFile.FindAllString(text, -1)
-	for _, m := range link.FindAllStringSubmatch(text, -1) {
-		files = append(files, path.Join(path.Dir(name), m[1]))
-	}
-	for _, file := range files {
+	for _, file := range goFile.FindAllString(text, -1) {
 		if _, err := fs.Stat(root, file); err != nil {
 			addf("file %s does not exist", file)
 		}
@@ -147,15 +187,17 @@ func TestDocumentCheckFindsViolations(t *testing.T) {
 		"node/a_test.go": {Data: []byte("package node; func TestDisk() {}")},
 	}
 	for text, want := range map[string]string{
-		"See `node/a.go`, [this](../node/a.go#there) and [that](https://example.com/x).": "",
-		"See `node/b.go`.":                                "file node/b.go does not exist",
-		"See [this](b.md).":                               "file docs/b.md does not exist",
-		strings.Repeat("long ", 21):                       "line is too long (104 characters)",
-		"| " + strings.Repeat("long ", 21) + " |":         "",
-		"Run `go test ./node -run 'Disk'`.":               "",
-		"| `go test -run 'Disk\\|Clock/slow' ./node/` |":  "no test matches Clock/slow",
-		"**\"disk is\nslow\"** is logged, by `say \"x\"`": "",
-		"**\"disk is fast\"** is logged":                  `message "disk is fast" not found`,
+		"See `node/a.go`, [this](../node/a.go) and [that](https://example.com/x).": "",
+		"## Disk full (P7)\nSee [this](#disk-full-p7).":                            "",
+		"See [this](runbook.md#disk-full).":                                        "has no heading #disk-full",
+		"See `node/b.go`.":                                                         "file node/b.go does not exist",
+		"See [this](b.md).":                                                        "file docs/b.md does not exist",
+		strings.Repeat("long ", 21):                                                "line is too long (104 characters)",
+		"| " + strings.Repeat("long ", 21) + " |":                                  "",
+		"Run `go test ./node -run 'Disk'`.":                                        "",
+		"| `go test -run 'Disk\\|Clock/slow' ./node/` |":                           "no test matches Clock/slow",
+		"**\"disk is\nslow\"** is logged, by `say \"x\"`":                          "",
+		"**\"disk is fast\"** is logged":                                           `message "disk is fast" not found`,
 	} {
 		root["docs/runbook.md"] = &fstest.MapFile{Data: []byte(text)}
 		violations := strings.Join(checkDocuments(t, root), "\n")
