@@ -404,7 +404,7 @@ var processDirectives = []Directive{
 	{
 		Name: "supervised", Group: groupProcess, Default: SupervisedAuto,
 		Short: "Whether to send readiness, watchdog and shutdown notifications to systemd.",
-		Long:  "`auto` sends them if the service has `Type=notify`, as in [deploy/holdfast.service](../deploy/holdfast.service). `systemd` does the same but logs a warning if the service has a different type.",
+		Long:  "`auto` sends them if the service has `Type=notify`, as in [deploy/holdfast.service](../../deploy/holdfast.service). `systemd` does the same but logs a warning if the service has a different type.",
 		kind:  enumKind(func(c *Config) *string { return &c.Supervised }, SupervisedNo, SupervisedSystemd, SupervisedAuto, SupervisedUpstart),
 	},
 	{

@@ -38,7 +38,7 @@ every node* means that you must keep the values equal yourself, by sending CONFI
 Nodes compare these values and warn about differences (~holdfast_settings_differ~).
 
 Redis directives that Holdfast does not have are accepted; they are listed at the end. To start a node
-with the config files of an existing installation, see [migration.md](../guides/migrate.md).
+with the config files of an existing installation, see [the migration guide](../guides/migrate.md).
 `
 
 // document generates the contents of docs/reference/configuration.md.

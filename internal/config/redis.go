@@ -25,7 +25,7 @@ var redisDirectives = []Directive{
 		Short: "Path of a sentinel.conf that configures the cluster and the Sentinel port.",
 		Long: "The file's port, address, user and TLS settings apply to the Sentinel port. `sentinel monitor` sets `master-name`. " +
 			"If the file monitors several masters, the node selects the one whose master or replica address matches its own address or the `replicaof` address. " +
-			"See [migration.md](../guides/migrate.md).",
+			"See [the migration guide](../guides/migrate.md).",
 		kind: pathKind(func(c *Config) *string { return &c.SentinelConfig }),
 	},
 	{
@@ -40,7 +40,7 @@ var redisDirectives = []Directive{
 		Short: "Host and data port of a node in the cluster to join.",
 		Long: "Used only at first start; after that, the data directory determines the cluster. " +
 			"The node waits for a Holdfast node to appear at that address. The address might still belong to a Redis server, so the node sends no commands that would modify that server. " +
-			"If the address is the node's own, the node waits for REPLICAOF; see [migration.md](../guides/migrate.md#kubernetes-operators).",
+			"If the address is the node's own, the node waits for REPLICAOF; see [the migration guide](../guides/migrate.md#kubernetes-operators).",
 		kind: hostPort{},
 	},
 }

@@ -20,7 +20,7 @@ var scriptDirectives = []Directive{
 		Mutable: true, Replicated: true,
 		Short: "Approximate run time in milliseconds after which a script is aborted and rolled back.",
 		Long: "The limit is enforced by estimating the cost of each operation rather than reading a clock, so that all nodes abort a script at the same instruction; the actual run time depends on the machine. " +
-			"Other clients wait while a script runs. `busy-reply-threshold` and `lua-time-limit` do not affect this limit. See [scripts.md](scripts.md#time-limit).",
+			"Other clients wait while a script runs. `busy-reply-threshold` and `lua-time-limit` do not affect this limit. See [the scripting reference](scripts.md#time-limit).",
 		kind: intKind(func(c *Config) *int { return &c.ScriptTimeLimit }, 1, maxScriptMilli),
 	},
 	{

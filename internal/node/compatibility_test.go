@@ -131,8 +131,8 @@ func writeCommands(t *testing.T, b *bytes.Buffer) {
 	b.WriteString(`
 ## Commands
 
-These commands of Redis 7.2 and 8.8 are supported. [commands.md](commands.md) lists their arguments,
-and the commands specific to Holdfast.
+These commands of Redis 7.2 and 8.8 are supported. The [command reference](commands.md) lists their
+arguments, along with the commands specific to Holdfast.
 
 | group | commands |
 | --- | --- |
@@ -140,7 +140,7 @@ and the commands specific to Holdfast.
 	for _, group := range slices.Sorted(maps.Keys(served)) {
 		fmt.Fprintf(b, "| %s | %s |\n", group, strings.Join(served[group], ", "))
 	}
-	b.WriteString("\nThese commands are not supported:\n\n| commands | why |\n| --- | --- |\n")
+	b.WriteString("\nThese commands are not supported:\n\n| commands | reason |\n| --- | --- |\n")
 	writeGrouped(b, missing)
 }
 
@@ -160,7 +160,7 @@ func writeGrouped(b *bytes.Buffer, commands map[string][]string) {
 func writeReplies(t *testing.T, b *bytes.Buffer) {
 	t.Helper()
 	b.WriteString(`
-## Replies that differ
+## Differences in replies
 
 Unordered replies, such as that of SMEMBERS, come in a different order. Errors truncate long
 arguments, because applications log them. SORT with ALPHA compares bytes, while Redis uses its
@@ -194,7 +194,7 @@ that it is missing. CONFIG SET cannot change ports or addresses. The only other 
 // writeDescriptions lists the differences between Holdfast's COMMAND output and redis-server's.
 func writeDescriptions(b *bytes.Buffer) {
 	b.WriteString(`
-## Descriptions that differ
+## Differences in command metadata
 
 COMMAND INFO and COMMAND DOCS describe every command as redis-server 7.0.15 does: arity, flags,
 categories, tips, key specifications, version, group and arguments. The summaries are Holdfast's,
@@ -226,17 +226,17 @@ func writeLibraries(t *testing.T, b *bytes.Buffer) {
 Each of these libraries stores the sessions of a web application on a cluster of three nodes with
 ` + "`replica-mode forward`" + `. Users log in and visit pages while the master is killed. No user is logged
 out, no session update is lost, and sessions expire on time. The test applications are in
-[integration/sessions](../../integration/sessions). [clients.md](../guides/clients.md#session-libraries) lists
-the relevant settings.
+[integration/sessions](../../integration/sessions). See the
+[client guide](../guides/clients.md#session-libraries) for the relevant settings.
 
-| library | version | finds the master by | runs in |
+| library | version | connects through | tested by |
 | --- | --- | --- | --- |
 `)
 	writeTested(b, sessions.Libraries, "")
 	b.WriteString(`
 These clients support only Redis Cluster, and connect to ` + "`cluster-client-port`" + `:
 
-| library | version | runs in |
+| library | version | tested by |
 | --- | --- | --- |
 `)
 	for _, l := range sessions.Clusters {
@@ -263,7 +263,7 @@ These libraries are also tested on such a cluster while the master is killed. No
 no rate limit is exceeded, and every job runs. A worker may lose or repeat a job only if its library
 documents that. BullMQ needs streams, so it does not work yet.
 
-| what | library | version | finds the master by | runs in |
+| kind | library | version | connects through | tested by |
 | --- | --- | --- | --- | --- |
 `)
 	writeTested(b, sessions.Locks, "| lock ")

@@ -41,10 +41,10 @@ func writeTable(b *bytes.Buffer, title string, table *command.Table) {
 	}
 	fmt.Fprintf(b, "\n## %s\n", title)
 	for _, g := range slices.Sorted(maps.Keys(groups)) {
-		fmt.Fprintf(b, "\n### %s\n\n| command | arguments | route | since | complexity | summary |\n| --- | --- | --- | --- | --- | --- |\n", g)
+		fmt.Fprintf(b, "\n### %s\n\n| command | arguments | route | complexity | summary |\n| --- | --- | --- | --- | --- |\n", g)
 		for _, s := range groups[g] {
 			name := strings.ToUpper(strings.ReplaceAll(s.FullName(), "|", " "))
-			fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s |\n", name, code(s.Syntax), routeNames[s.Do.Route], s.Since, cell(s.Complexity), cell(s.Summary))
+			fmt.Fprintf(b, "| %s | %s | %s | %s | %s |\n", name, code(s.Syntax), routeNames[s.Do.Route], cell(s.Complexity), cell(s.Summary))
 		}
 	}
 }
