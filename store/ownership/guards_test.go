@@ -19,8 +19,7 @@ const (
 	twoImporters = "TestModelOfImport/two_importers"
 )
 
-// guards lists conditions in the state machine that an invariant depends on. docs/testing.md lists
-// them too.
+// guards lists conditions in the state machine that an invariant depends on.
 var guards = []struct {
 	name, file, source, replacement string
 	model                           string
