@@ -83,9 +83,6 @@ func (n *Node) DialListedPeer(ctx context.Context, id string) error {
 // StopCause returns the error that is stopping the node, or nil.
 func (n *Node) StopCause() error { return n.net.host.cause() }
 
-// WantsVote reports whether the stored identity says that the node awaits promotion.
-func (n *Node) WantsVote() bool { return n.store.Identity().WantsVote }
-
 func (n *Node) RaftStarted() bool { return n.raftNode() != nil }
 
 // PreVote reports whether the transport supports pre-votes.

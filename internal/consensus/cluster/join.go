@@ -132,20 +132,28 @@ func (f *bootstrapper) maintainOnce(ctx context.Context) error {
 		// From this stage on, the node does not start if its Raft files are missing.
 		return f.store.Update(func(id *datadir.Identity) { id.Stage = datadir.StageFormed })
 	case id.WantsVote && member && self.Voter && latest.index > id.JoinIndex:
-		f.host.log.Info("this node is now a voter")
-		f.setWaiting("")
-		return f.store.Update(func(id *datadir.Identity) { id.WantsVote = false })
+		return f.recordPromotion()
 	case f.net.maybeRemoved.Swap(false) && !leading:
 		response, _, err := f.net.requestLeader(ctx, f.roster.addresses(), []byte{reqCheckMember})
 		if err == nil && response == respNotMember {
 			return ErrRemoved
 		}
 	case id.WantsVote && id.Stage == datadir.StageFormed && member && !self.Voter:
-		if _, _, err := f.net.requestLeader(ctx, f.roster.addresses(), []byte{reqPromote}); err != nil {
-			f.setJoining("this node is replicating but is not a voter yet: " + err.Error())
+		_, _, err := f.net.requestLeader(ctx, f.roster.addresses(), []byte{reqPromote})
+		if err == nil {
+			// By the next call the node may have been demoted, and it would then ask again.
+			return f.recordPromotion()
 		}
+		f.setJoining("this node is replicating but is not a voter yet: " + err.Error())
 	}
 	return nil
+}
+
+// recordPromotion stops the node from requesting promotion.
+func (f *bootstrapper) recordPromotion() error {
+	f.host.log.Info("this node is now a voter")
+	f.setWaiting("")
+	return f.store.Update(func(id *datadir.Identity) { id.WantsVote = false })
 }
 
 // membersChanged reports whether a committed membership change must be saved in the identity. A

@@ -191,15 +191,14 @@ func TestChangesPreserveQuorum(t *testing.T) {
 	})
 }
 
-// A demoted node replicates without voting, does not request promotion, and can be promoted
-// explicitly.
+// A demoted node replicates without voting and can be promoted explicitly. It does not request
+// promotion again, even if it is demoted immediately after it became a voter.
 func TestDemotedNodeFollowsWithoutAVote(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	n4 := c.join("n4", "n1")
 	c.start("n4")
 	c.awaitVoters("n1", "n2", "n3", "n4")
-	c.eventually("the promotion is persisted", func() bool { return !n4.node.WantsVote() })
 	c.change("demote", "not a voter", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Demote(ctx, "n4") })
 	c.put("k", "v")
 	c.awaitValue(n4, "k", "v")
