@@ -1,0 +1,172 @@
+package membership_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// These tests follow docs/guides/scale.md, taking the configuration and commands from its code
+// blocks.
+
+// P1: a cluster grows from three nodes to five and shrinks back, even if the master is removed.
+func TestScaleGuideGrowsAndShrinks(t *testing.T) {
+	harness.Parallel(t)
+	if !harness.Sandbox(t) {
+		return
+	}
+	l := newLayout(t, 5)
+	l.bootstrap(guideBlock(t, "Add or remove nodes", "peers"))
+	l.write()
+	l.add("n4")
+	l.add("n5")
+	l.waitStatus("5 of 5 nodes responding. The cluster tolerates 2 node failures.")
+	l.write()
+
+	l.transfer("n4")
+	for _, id := range []string{"n4", "n5"} {
+		l.change(strings.Replace(guideBlock(t, "Remove a node", "redis-cli"), "n4", id, 1))
+		l.waitRemoved(id)
+	}
+	l.waitStatus("3 of 3 nodes responding. The cluster tolerates 1 node failure.")
+	l.kill(l.master())
+	l.write()
+}
+
+// P1: five nodes survive two failures, and a third once the failed nodes have been removed.
+func TestScaleGuideFiveNodes(t *testing.T) {
+	harness.Parallel(t)
+	if !harness.Sandbox(t) {
+		return
+	}
+	l := newLayout(t, 5)
+	l.bootstrap(guideBlock(t, "Five nodes", "peers"))
+	l.transfer("n4")
+	l.write()
+	l.kill("n4", "n5")
+	l.write()
+
+	for _, id := range []string{"n4", "n5"} {
+		l.change(strings.Replace(guideBlock(t, "Remove a node", "redis-cli"), "n4", id, 1))
+	}
+	l.kill(l.master())
+	l.write()
+}
+
+// P1: a new node replaces the master, and the other nodes restart with their old peer list.
+func TestScaleGuideReplacesANode(t *testing.T) {
+	harness.Parallel(t)
+	if !harness.Sandbox(t) {
+		return
+	}
+	l := newLayout(t, 4)
+	l.bootstrap(guideBlock(t, "Add or remove nodes", "peers"))
+	l.write()
+	l.add("n4")
+	l.transfer("n1")
+	l.change(guideBlock(t, "Replace a node", "redis-cli"))
+	l.waitRemoved("n1")
+
+	l.kill("n2", "n3")
+	l.start("n2") // forms a quorum only together with n4
+	l.write()
+}
+
+// A learner serves reads, but it is hidden from Sentinel clients, cannot become master and does not
+// count toward the quorum.
+func TestScaleGuideReadReplica(t *testing.T) {
+	harness.Parallel(t)
+	if !harness.Sandbox(t) {
+		return
+	}
+	l := newLayout(t, 4)
+	l.bootstrap(guideBlock(t, "Add or remove nodes", "peers"))
+	l.add("n4")
+	l.waitRole("n4", "replica")
+	l.change(guideBlock(t, "Read replicas", "redis-cli RAFT DEMOTE"))
+	l.waitRole("n4", "learner")
+	l.write()
+	l.waitReadable("n4")
+	l.waitSentinelReplicas(2)
+	l.expectTransferRejected("n4", "is not a voter")
+
+	// Two nodes are a quorum only if the learner is not counted.
+	l.kill("n4", "n3")
+	l.write()
+	l.start("n4")
+	l.waitReadable("n4")
+
+	// A voter and the learner are not a quorum.
+	survivor, other := "n1", "n2"
+	if l.master() == other {
+		survivor, other = other, survivor
+	}
+	l.kill(other)
+	for _, id := range []string{survivor, "n4"} {
+		if _, err := l.query(id, "SET", "key", "value"); err == nil {
+			t.Errorf("%s acknowledged a write with only one voter running", id)
+		}
+	}
+
+	l.start(other, "n3")
+	l.waitStatus("3 of 3 nodes responding")
+	l.waitRole("n4", "learner")
+	l.change(guideBlock(t, "Read replicas", "redis-cli RAFT PROMOTE"))
+	l.waitSentinelReplicas(3)
+}
+
+func TestScaleGuideThreeSitesOfThreeNodes(t *testing.T) {
+	testThreeSites(t, "Add or remove nodes", "three nodes")
+}
+
+func TestScaleGuideThreeSitesOfFiveNodes(t *testing.T) {
+	testThreeSites(t, "Five nodes", "five nodes")
+}
+
+// P1: the cluster stays writable after the loss of any site, and the tie-breaker never remains
+// master, even if it is the only node that can win the election.
+func testThreeSites(t *testing.T, peersSection, size string) {
+	t.Helper()
+	harness.Parallel(t)
+	if !harness.Sandbox(t) {
+		return
+	}
+	const section = "Three sites with a tie-breaker"
+	cells := strings.Split(harness.Between(t, guideSection(t, section), "| "+size+" | ", " |\n"), " | ")
+	a, b, tieBreaker := strings.Split(cells[0], ", "), strings.Split(cells[1], ", "), cells[2]
+	l := newLayout(t, len(a)+len(b)+1)
+	l.nodes[tieBreaker].extra = guideBlock(t, section, "replica-priority")
+	l.bootstrap(guideBlock(t, peersSection, "peers"))
+	writeTo := func(sites ...[]string) {
+		t.Helper()
+		testkit.Eventually(t, harness.Timeout, "the master is in the expected site", func() error {
+			id := l.master()
+			return testkit.Check(slices.Contains(slices.Concat(sites...), id), "%s is master", id)
+		})
+		l.write()
+	}
+
+	writeTo(a, b)
+	l.expectTransferRejected(tieBreaker, "has replica-priority 0")
+	l.disconnect(tieBreaker)
+	writeTo(a, b)
+
+	l.transfer(b[0])
+	won := l.nodes[tieBreaker].LogLines("is master:")
+	l.disconnect(b...)
+	writeTo(a)
+
+	// Site B has missed that write, so only the tie-breaker can win the next election.
+	l.disconnect(a...)
+	writeTo(b)
+	if l.nodes[tieBreaker].LogLines("is master:") == won {
+		t.Error("site B took over without the tie-breaker winning an election first")
+	}
+
+	l.disconnect()
+	l.waitStatus("The cluster tolerates")
+	writeTo(a, b)
+}
