@@ -70,9 +70,9 @@ func waitProxyReady(t testing.TB, addr string) {
 }
 
 // P1, P8: clients behind HAProxy keep working after a handover and a master crash, and lose no
-// writes. The test uses the configuration in docs/guides/clients.md, both with and without on-marked-down,
-// which operators often omit. The clients keep using a connection as long as they get replies on
-// it, even READONLY errors.
+// writes. The test uses the configuration in docs/guides/clients.md, both with and without
+// on-marked-down, which operators often omit. The clients keep using a connection as long as they
+// get replies on it, even READONLY errors.
 func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {

@@ -147,8 +147,8 @@ var documented = map[string]map[string]string{
 		"also acl_access_denied_channel (number)":                 "`acl_access_denied_channel`",
 	},
 	"QUIT": {
-		"no - ERR unknown command 'QUIT', with args beginning with: ": "QUIT is answered",
-		"also + OK": "QUIT is answered",
+		"no - ERR unknown command 'QUIT', with args beginning with: ": "| QUIT | Supported",
+		"also + OK": "| QUIT | Supported",
 	},
 	"SENTINEL CONFIG GET *":      {"also loglevel $ notice": "`loglevel`"},
 	"SENTINEL REPLICAS mymaster": linkOfDownReplica,

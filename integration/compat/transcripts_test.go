@@ -41,7 +41,7 @@ type expectation struct {
 	replicas []string
 }
 
-// transcripts lists the libraries in the same order as docs/guides/clients.md.
+// transcripts holds one entry for each library, protocol version and port.
 var transcripts = []transcript{
 	{"Jedis, RESP3", "sentinel", []step{
 		{"HELLO 3 AUTH default P", hello("sentinel", "")},

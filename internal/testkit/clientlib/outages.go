@@ -161,27 +161,24 @@ func (o *OutageTable) CompareWithRedis(t testing.TB) {
 	}
 }
 
-// String formats the table as Markdown for docs/guides/clients.md.
+// String formats the table as Markdown for docs/guides/clients.md. It omits the variants of a
+// library, whose names contain a comma, and the writes lost on Holdfast, which fail the test.
 func (o *OutageTable) String() string {
 	var b strings.Builder
-	b.WriteString("| client | version | crash | moves | majority back | lost | crash, Redis | moves, Redis | majority back, Redis | lost, Redis |\n")
-	b.WriteString("|---|---|--:|--:|--:|--:|--:|--:|--:|--:|\n")
+	b.WriteString("| library | crash | handover | crash with Redis | writes lost with Redis |\n")
+	b.WriteString("|---|--:|--:|--:|--:|\n")
 	for _, r := range o.rows {
-		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", r.library.Name, r.library.Version, r.holdfast, r.redis)
+		if strings.Contains(r.library.Name, ",") {
+			continue
+		}
+		redis := "– | –"
+		if r.redis != nil {
+			redis = fmt.Sprintf("%.1f s | %d of %d", r.redis.longest(phaseCrash).Seconds(), r.redis.lost, r.redis.acknowledged)
+		}
+		crash, handover := r.holdfast.longest(phaseCrash), r.holdfast.longest(phaseSentinelLoss, phaseSecondSentinelLoss, PhaseHandover)
+		fmt.Fprintf(&b, "| %s (%s) | %.1f s | %.1f s | %s |\n", r.library.Name, r.library.Version, crash.Seconds(), handover.Seconds(), redis)
 	}
 	return b.String()
-}
-
-// String formats the statistics as four table cells.
-func (s *outageStats) String() string {
-	if s == nil {
-		return "– | – | – | –"
-	}
-	seconds := func(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
-	return strings.Join([]string{
-		seconds(s.longest(phaseCrash)), seconds(s.longest(phaseSentinelLoss, phaseSecondSentinelLoss, PhaseHandover)), seconds(s.longest(phaseQuorumRestored)),
-		fmt.Sprintf("%d of %d", s.lost, s.acknowledged),
-	}, " | ")
 }
 
 // Markers around the table in docs/guides/clients.md.
