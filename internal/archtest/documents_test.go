@@ -105,7 +105,8 @@ func checkDocument(root fs.FS, sources []source, name, text string) (violations 
 	}
 	for line := range strings.Lines(text) {
 		const maxLen = 100 // characters
-		if n := len([]rune(strings.TrimSpace(line))); n > maxLen && !strings.HasPrefix(line, "|") {
+		trimmed := strings.TrimSpace(line)
+		if n := len([]rune(trimmed)); n > maxLen && !strings.HasPrefix(trimmed, "|") {
 			addf("line is too long (%d characters): %s", n, line)
 		}
 	}
@@ -193,7 +194,7 @@ func TestDocumentCheckFindsViolations(t *testing.T) {
 		"See `node/b.go`.":                                                         "file node/b.go does not exist",
 		"See [this](b.md).":                                                        "file docs/b.md does not exist",
 		strings.Repeat("long ", 21):                                                "line is too long (104 characters)",
-		"| " + strings.Repeat("long ", 21) + " |":                                  "",
+		"  | " + strings.Repeat("long ", 21) + " |":                                "",
 		"Run `go test ./node -run 'Disk'`.":                                        "",
 		"| `go test -run 'Disk\\|Clock/slow' ./node/` |":                           "no test matches Clock/slow",
 		"**\"disk is\nslow\"** is logged, by `say \"x\"`":                          "",
