@@ -34,9 +34,9 @@ func withRemedy(err error, secure bool) error {
 	case strings.HasPrefix(string(replyErr), "NOAUTH "), strings.HasPrefix(string(replyErr), "WRONGPASS "):
 		return remedyError{err, "Set the environment variable REDISCLI_AUTH to the password, and pass --user for a non-default user."}
 	case invalid.Cert != nil && invalid.Reason == x509.Expired:
-		return remedyError{err, "Renew the node's certificate; see \"holdfast runbook a-certificate-ends\". Until then, use --insecure to skip verification."}
+		return remedyError{err, "Renew the node's certificate; see \"holdfast runbook certificate-expired\". Until then, use --insecure to skip verification."}
 	case secure && strings.HasSuffix(err.Error(), tls.AlertError(alertExpired).Error()):
-		return remedyError{err, "The certificate in --cert has expired; see \"holdfast runbook a-certificate-ends\". Until it is renewed, you can use the status page on any node's metrics-port (default 9121)."}
+		return remedyError{err, "The certificate in --cert has expired; see \"holdfast runbook certificate-expired\". Until it is renewed, you can use the status page on any node's metrics-port (default 9121)."}
 	case !secure && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
 		return remedyError{err, "If this port uses TLS, add --tls, --cacert, --cert and --key."}
 	}

@@ -10,7 +10,7 @@ import (
 // status page.
 func TestRemedyForExpiredClientCertificate(t *testing.T) {
 	replyErr := errors.New("remote error: tls: expired certificate")
-	if got := withRemedy(replyErr, true).Error(); !strings.Contains(got, "a-certificate-ends") || !strings.Contains(got, "metrics-port") {
+	if got := withRemedy(replyErr, true).Error(); !strings.Contains(got, "certificate-expired") || !strings.Contains(got, "metrics-port") {
 		t.Error(got)
 	}
 	if got := withRemedy(replyErr, false); !errors.Is(got, replyErr) || got.Error() != replyErr.Error() {

@@ -83,7 +83,7 @@ func newKeyFile(t testing.TB) string {
 }
 
 // P1, P7: an existing data directory can be encrypted, rekeyed and decrypted as described in
-// docs/runbook.md. If the key is wrong or missing, the node refuses to start, logs the reason and
+// docs/guides/secure.md. If the key is wrong or missing, the node refuses to start, logs the reason and
 // loses no data.
 func TestEncryptRekeyAndDecrypt(t *testing.T) {
 	harness.Parallel(t)

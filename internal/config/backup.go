@@ -23,7 +23,7 @@ var backupDirectives = []Directive{
 		Long: "Specify a bucket by URL, with the regional host and an optional prefix: `https://s3.eu-central-1.amazonaws.com/BUCKET/PREFIX`. " +
 			"Credentials come from `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, from `~/.aws/credentials` or `AWS_SHARED_CREDENTIALS_FILE`, or from the instance role. " +
 			"If you use a directory, it should be shared by all nodes, for example on a file server. The master backs up the Raft log every 10 seconds or every 8 MiB. " +
-			"See [the runbook](../runbook.md#set-up-backups).",
+			"See [Set up backups](../guides/backup.md#set-up-backups).",
 		kind: stringKind("directory or URL", func(c *Config) *string { return &c.Backup.To }, orEmpty(checkPath)),
 	},
 	{

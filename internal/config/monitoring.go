@@ -35,7 +35,7 @@ var monitoringDirectives = []Directive{
 	{
 		Name: "slowlog-log-slower-than", Group: groupMonitoring, Default: "10000", Mutable: true,
 		Short: "Threshold in microseconds for recording a command in SLOWLOG.",
-		Long: "The duration is measured from when the node reads the command until it replies, so it includes waiting time; see [the runbook](../runbook.md#a-command-was-slow). " +
+		Long: "The duration is measured from when the node reads the command until it replies, so it includes waiting time; see [the runbook](../runbook.md#high-latency). " +
 			"0 records all commands, and -1 disables SLOWLOG.",
 		kind: timeUnitKind(func(c *Config) *time.Duration { return &c.Monitoring.SlowerThan }, time.Microsecond, -1),
 	},

@@ -16,7 +16,7 @@ import (
 // ErrForeignCluster is returned when a node stops because its data directory belongs to a different
 // cluster.
 var ErrForeignCluster = errors.New("the data directory belongs to a different cluster than this node's peers. If the peers have lost their disks, keep this directory, because it may be the only copy of the data. " +
-	"If \"holdfast recover\" was run on this node by mistake, empty this directory and restart the node (see docs/runbook.md)")
+	"If \"holdfast recover\" was run on this node by mistake, empty this directory and restart the node (see holdfast runbook split-brain)")
 
 // ErrDuplicate is returned when a node stops because another running process is using its ID.
 var ErrDuplicate = errors.New("another process with this node's ID is running")

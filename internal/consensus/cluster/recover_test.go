@@ -203,7 +203,7 @@ func TestMistakenRecoveryReportsRemedy(t *testing.T) {
 	if !errors.Is(m.result, cluster.ErrForeignCluster) {
 		t.Fatalf("stopped with %v", m.result)
 	}
-	for _, step := range []string{"holdfast recover", "empty this directory", "docs/runbook.md"} {
+	for _, step := range []string{"holdfast recover", "empty this directory", "holdfast runbook split-brain"} {
 		if !strings.Contains(m.result.Error(), step) {
 			t.Errorf("%q does not mention %q", m.result, step)
 		}

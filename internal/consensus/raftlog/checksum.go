@@ -20,7 +20,7 @@ const sumSize = 4
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrCorrupt means that stored data failed verification. See "Damaged data" in docs/runbook.md.
+// ErrCorrupt means that stored data failed verification. See "Data corruption" in docs/runbook.md.
 var ErrCorrupt = errors.New("corrupt data")
 
 // encodeHeader encodes the entry's index, term and type, which the checksum also covers.

@@ -97,7 +97,7 @@ func (o *Ownership) HasProblem() bool {
 const peerSection = ""
 
 func (o *Ownership) section() string {
-	return o.pick("migration-from-redis", "standby-clusters")
+	return o.pick("migration-problems", "standby-problems")
 }
 
 // pick returns the first text if the peer is Redis, and the second otherwise.

@@ -77,8 +77,8 @@ func TestHealthyOnlyIfWritableOrCurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 	sections := map[string]bool{
-		"standby-clusters":     strings.Contains(string(runbook), "# Standby clusters\n"),
-		"migration-from-redis": strings.Contains(string(runbook), "# Migration from Redis\n"),
+		"standby-problems":   strings.Contains(string(runbook), "# Standby problems\n"),
+		"migration-problems": strings.Contains(string(runbook), "# Migration problems\n"),
 	}
 	for _, s := range allSituations() {
 		got := s.judge(func(*status.Cluster) {})

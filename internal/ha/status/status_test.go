@@ -184,7 +184,7 @@ func TestText(t *testing.T) {
 	})
 	c.Verdict = c.Judge()
 	want := `n1 has not responded for 42 s. Start it. One more node failure will cause an outage.
-More: holdfast runbook a-node-is-down
+More: holdfast runbook node-down
 
 NODE  ROLE     ADDRESS        VERSION   LAST SEEN  BEHIND  DISK FREE  CLOCK   CERTIFICATE  BACKUP   RESTORE FROM
 n1    down     -              -         42 s ago   0       -          -       -            -        -
