@@ -1,5 +1,5 @@
-# Alarms for the metrics that agent.json collects. Descriptions name the relevant section of
-# docs/runbook.md in parentheses.
+# CloudWatch alarms for the metrics that agent.json collects. Each description links to a runbook
+# entry. To read the entry offline, run "holdfast runbook" with the alarm's resource name.
 #
 #   aws cloudformation deploy --stack-name holdfast-alarms --template-file alarms.yaml \
 #     --parameter-overrides Topic=arn:aws:sns:…
@@ -21,10 +21,12 @@ Parameters:
 
 # The agent reports counters as the increase since the previous scrape, 30 s earlier.
 Resources:
-  NoMaster:
+  HoldfastNoMaster:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: Reads and writes are unavailable (No master)
+      AlarmDescription: >-
+        The cluster has no master. Reads and writes are unavailable.
+        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#no-master
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -37,10 +39,12 @@ Resources:
       EvaluationPeriods: 2
       TreatMissingData: breaching
 
-  NoSpareNode:
+  HoldfastQuorumAtRisk:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: One more node failure will cause a loss of quorum (A node is down)
+      AlarmDescription: >-
+        One more node failure will cause a loss of quorum.
+        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-down
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Metrics:
@@ -62,10 +66,12 @@ Resources:
       EvaluationPeriods: 2
       TreatMissingData: notBreaching
 
-  WritesRefused:
+  HoldfastDiskFull:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: Writes are rejected because disk space is low (The disk fills)
+      AlarmDescription: >-
+        Writes are being rejected because disk space is low.
+        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -78,10 +84,12 @@ Resources:
       EvaluationPeriods: 1
       TreatMissingData: notBreaching
 
-  DataRefused:
+  HoldfastOutOfMemory:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: Writes are rejected with OOM (Memory is short)
+      AlarmDescription: >-
+        Commands that add data are being rejected with OOM errors.
+        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -94,10 +102,12 @@ Resources:
       EvaluationPeriods: 1
       TreatMissingData: notBreaching
 
-  DiskLow:
+  HoldfastDiskLow:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: A node is low on disk space (The disk fills)
+      AlarmDescription: >-
+        A node is low on disk space.
+        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -110,10 +120,12 @@ Resources:
       EvaluationPeriods: 1
       TreatMissingData: notBreaching
 
-  DigestsDiffer:
+  HoldfastDigestMismatch:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: Data has diverged between nodes (Digests differ)
+      AlarmDescription: >-
+        Data has diverged between nodes.
+        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#digest-mismatch
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -126,10 +138,12 @@ Resources:
       EvaluationPeriods: 1
       TreatMissingData: notBreaching
 
-  Memory:
+  HoldfastHighMemoryUsage:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: A node uses more than 80% of system memory (Memory is short)
+      AlarmDescription: >-
+        A node is using more than 80% of system memory.
+        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Metrics:
@@ -151,10 +165,12 @@ Resources:
       EvaluationPeriods: 5
       TreatMissingData: notBreaching
 
-  Processor:
+  HoldfastHighCPU:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: A node's CPU usage is above 80%
+      AlarmDescription: >-
+        A node's CPU usage is above 80%.
+        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#high-latency
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Metrics:
@@ -176,10 +192,12 @@ Resources:
       EvaluationPeriods: 5
       TreatMissingData: notBreaching
 
-  Connections:
+  HoldfastTooManyClients:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: A node is close to maxclients (Clients cannot connect)
+      AlarmDescription: >-
+        A node is close to maxclients and will soon reject connections.
+        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clients-cannot-connect
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Metrics:

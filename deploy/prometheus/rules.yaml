@@ -1,4 +1,7 @@
-# Holdfast alerts. Each "runbook" annotation links to a section of docs/runbook.md.
+# Prometheus alerting rules for Holdfast.
+#
+# runbook_url points to the repository, because the affected node may be down. To read the same
+# entry offline, run "holdfast runbook ALERT".
 #
 # Each cluster is one Prometheus job whose name starts with "holdfast"; see prometheus.yaml.
 # A dead node exports no metrics, so the rules rely on those of the remaining nodes.
@@ -16,8 +19,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The cluster has no reachable master. Reads and writes are unavailable.
-          runbook: docs/runbook.md#no-master
-      - alert: HoldfastNoSpareNode
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#no-master
+      - alert: HoldfastQuorumAtRisk
         expr: |
           max by (job) (holdfast_voters_reached) - max by (job) (floor(holdfast_voters / 2)) <= 1
             and max by (job) (holdfast_voters) > 2
@@ -25,134 +28,135 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: One more node failure will cause a loss of quorum.
-          runbook: docs/runbook.md#a-node-is-down
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-down
       - alert: HoldfastNodeDown
         expr: max by (job, peer) (holdfast_peer_contact) == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} is unreachable from all other nodes."
-          runbook: docs/runbook.md#a-node-is-down
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-down
       - alert: HoldfastNodeNotScraped
         expr: max by (job) (holdfast_voters_reached) > count by (job) (redis_up)
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: A running node is not being scraped. Check the Prometheus targets.
-          runbook: docs/runbook.md#a-node-is-down
-      - alert: HoldfastMasterChanges
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-not-scraped
+      - alert: HoldfastFrequentFailovers
         expr: max by (job) (changes(holdfast_raft_term[1h])) > 4
         labels: {severity: warning}
         annotations:
           summary: The master has changed {{ $value }} times in the last hour.
-          runbook: docs/runbook.md#the-master-changes-without-a-reason
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#frequent-failovers
 
-      - alert: HoldfastStandbyBehind
+      # Standby clusters and imports
+      - alert: HoldfastStandbyLag
         expr: max by (job) (holdfast_standby_behind_seconds) > 60
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The standby is more than a minute behind. Those writes will be lost if the primary cluster fails.
-          runbook: docs/runbook.md#standby-clusters
+          summary: The standby is more than a minute behind. Unreplicated writes will be lost if the primary cluster fails.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
       - alert: HoldfastFenced
         expr: max by (job) (holdfast_fenced) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The cluster is fenced and rejects reads and writes. Run holdfast status for the next step.
-          runbook: docs/runbook.md#standby-clusters
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
       - alert: HoldfastPeerProblem
         expr: max by (job) (holdfast_peer_problem) == 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: An import or a standby pair needs attention. Run holdfast status for the cause.
-          runbook: docs/runbook.md#standby-clusters
-      - alert: HoldfastPreflightFails
+          summary: Replication with the standby, primary or import source has a problem. Run holdfast status for the cause.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
+      - alert: HoldfastPreflightFailing
         expr: max by (job) (holdfast_preflight_findings) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The preflight check blocks a cutover or promotion. Run holdfast status for the findings.
-          runbook: docs/runbook.md#standby-clusters
+          summary: The preflight check is failing and would block a cutover or promotion. Run holdfast status for the findings.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
 
-      # Disks
-      - alert: HoldfastWritesRefused
+      # Disks and backups
+      - alert: HoldfastDiskFull
         expr: holdfast_writes_refused == 1
         labels: {severity: critical}
         annotations:
-          summary: Writes are rejected with MISCONF because disk space is low.
-          runbook: docs/runbook.md#the-disk-fills
+          summary: Writes are being rejected with MISCONF because disk space is low.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
       - alert: HoldfastDiskLow
         expr: holdfast_disk_low == 1 or holdfast_disk_reserve == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is low on disk space."
-          runbook: docs/runbook.md#the-disk-fills
-      - alert: HoldfastDiskFills
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+      - alert: HoldfastDiskFillingUp
         expr: predict_linear(holdfast_disk_free_bytes[6h], 24 * 3600) < 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: The disk on {{ $labels.instance }} will be full within a day.
-          runbook: docs/runbook.md#the-disk-fills
-      - alert: HoldfastSnapshotsFail
+          summary: The disk on {{ $labels.instance }} is predicted to fill up within 24 hours.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+      - alert: HoldfastSnapshotsFailing
         expr: increase(holdfast_snapshot_errors_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is failing to take snapshots, so its log keeps growing."
-          runbook: docs/runbook.md#the-disk-fills
-      # The backup alerts aggregate by job, so that a change of master does not reset them.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+      # The backup alerts aggregate by job so that a failover does not reset them.
       - alert: HoldfastNoBackup
         expr: max by (job) (holdfast_backup_restorable_timestamp_seconds) == 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: Backups are enabled, but no restorable backup is known.
-          runbook: docs/runbook.md#backup-failures
-      - alert: HoldfastBackupLate
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
+      - alert: HoldfastBackupStale
         expr: max by (job) (holdfast_backup_age_seconds < Inf) > 600
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The newest restorable backup is {{ $value | humanizeDuration }} old."
-          runbook: docs/runbook.md#backup-failures
-      - alert: HoldfastBackupAlarm
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
+      - alert: HoldfastBackupProblem
         expr: max by (job, reason) (holdfast_backup_alarm) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Backups need attention: {{ $labels.reason }}. Run holdfast status."
-          runbook: docs/runbook.md#backup-failures
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
       - alert: HoldfastBackupGap
         expr: holdfast_backup_gap_seconds > 0
         labels: {severity: warning}
         annotations:
           summary: "The backups have a gap of {{ $value | humanizeDuration }}. Point-in-time recovery is not possible within it."
-          runbook: docs/runbook.md#backup-failures
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
       - alert: HoldfastSlowDisk
         expr: holdfast_fsync_p999_seconds > holdfast_election_timeout_seconds / 4
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The disk on {{ $labels.instance }} is slow enough to cause a failover.
-          runbook: docs/runbook.md#the-master-changes-without-a-reason
-      - alert: HoldfastDiskHangs
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#slow-disk
+      - alert: HoldfastDiskStalled
         expr: holdfast_log_append_outstanding_seconds > 1
         labels: {severity: critical}
         annotations:
           summary: The disk on {{ $labels.instance }} is not responding.
-          runbook: docs/runbook.md#the-master-changes-without-a-reason
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#slow-disk
 
       # Memory and clients
-      - alert: HoldfastDataRefused
+      - alert: HoldfastOutOfMemory
         expr: holdfast_data_refused == 1
         labels: {severity: critical}
         annotations:
-          summary: Commands that add data are rejected with OOM.
-          runbook: docs/runbook.md#memory-is-short
-      - alert: HoldfastMemoryShort
+          summary: Commands that add data are being rejected with OOM errors.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
+      - alert: HoldfastMemoryLow
         expr: |
           holdfast_memory_short == 1
             or redis_memory_used_dataset_bytes / (redis_memory_max_bytes > 0) > 0.9
@@ -160,14 +164,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is approaching a memory limit."
-          runbook: docs/runbook.md#memory-is-short
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
       - alert: HoldfastEvictions
         expr: max by (job) (increase(redis_evicted_keys_total[5m])) > 0
         labels: {severity: warning}
         annotations:
           summary: Keys are being evicted because memory is low. Users may be logged out.
-          runbook: docs/runbook.md#memory-is-short
-      - alert: HoldfastSessionsVanished
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
+      - alert: HoldfastKeysDisappeared
         expr: |
           max by (job) (sum by (job, instance) (redis_db_keys))
             < 0.5 * max by (job) (max_over_time(sum by (job, instance) (redis_db_keys)[15m:1m]) > 100)
@@ -175,60 +179,60 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: More than half of the keys have disappeared in the last 15 minutes.
-          runbook: docs/runbook.md#keys-have-vanished
-      - alert: HoldfastManyClients
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#missing-keys
+      - alert: HoldfastTooManyClients
         expr: redis_connected_clients / redis_max_clients > 0.8
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is close to maxclients and will soon reject connections."
-          runbook: docs/runbook.md#clients-cannot-connect
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clients-cannot-connect
       - alert: HoldfastScriptAborted
         expr: increase(holdfast_script_time_aborts_total[10m]) > 0 or increase(holdfast_script_memory_aborts_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: A script exceeded its limit on {{ $labels.instance }} and was rolled back.
-          runbook: docs/runbook.md#script-aborted
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#script-aborted
 
       # Data integrity, clocks and certificates
-      - alert: HoldfastDigestsDiffer
+      - alert: HoldfastDigestMismatch
         expr: max by (job) (holdfast_digest_differs) == 1
         labels: {severity: critical}
         annotations:
-          summary: Data has diverged between nodes. One node has faulty memory or corrupt state.
-          runbook: docs/runbook.md#digests-differ
-      - alert: HoldfastDefect
+          summary: Data has diverged between nodes, possibly because of faulty memory.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#digest-mismatch
+      - alert: HoldfastCommandPanicked
         expr: holdfast_apply_panics_total > 0 or holdfast_client_panics_total > 0
         labels: {severity: warning}
         annotations:
           summary: A command panicked on {{ $labels.instance }}. Report this bug and attach the log.
-          runbook: docs/runbook.md#a-command-has-met-a-defect
-      - alert: HoldfastClockWrong
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#command-panicked
+      - alert: HoldfastClockSkew
         expr: abs(holdfast_clock_skew_seconds) > 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: The clock on {{ $labels.instance }} is off by {{ $value }} s.
-          runbook: docs/runbook.md#a-clock-is-wrong
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clock-skew
       - alert: HoldfastClocksDisagree
         expr: max by (job) (holdfast_clock_agreement) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: There is no majority of nodes whose clocks agree.
-          runbook: docs/runbook.md#a-clock-is-wrong
+          summary: The node clocks differ so much that no majority agrees on the time.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clock-skew
       - alert: HoldfastClusterTimeJumped
         expr: max by (job) (increase(holdfast_clock_steps_total[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: Cluster time was stepped because it differed from most node clocks by more than a second.
-          runbook: docs/runbook.md#a-clock-is-wrong
-      - alert: HoldfastCertificateEnds
+          summary: Cluster time was stepped to match a majority of the node clocks. Keys may have expired early.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clock-skew
+      - alert: HoldfastCertificateExpiring
         expr: holdfast_certificate_expiry_seconds < 14 * 24 * 3600
         labels: {severity: warning}
         annotations:
           summary: "A certificate on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          runbook: docs/runbook.md#a-certificate-ends
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#certificate-expired
 
       # Network and settings
       - alert: HoldfastLargePacketsLost
@@ -236,8 +240,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The network between the nodes is dropping large packets.
-          runbook: docs/runbook.md#the-network-loses-large-packets
-      - alert: HoldfastReplicaBehind
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#mtu-mismatch
+      - alert: HoldfastReplicationLag
         expr: |
           holdfast_peer_lag_entries > 10000 and deriv(holdfast_peer_lag_entries[5m]) > 0
             and on (job, instance) holdfast_leader == 1
@@ -245,25 +249,25 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} is falling behind the master."
-          runbook: docs/runbook.md#a-replica-is-behind
-      - alert: HoldfastNoLease
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#replication-lag
+      - alert: HoldfastLeaseReadsDisabled
         expr: holdfast_lease_off{reason!~"read-mode|not-master"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Lease reads are disabled, so reads are slower. The reason is \"{{ $labels.reason }}\"."
-          runbook: docs/runbook.md#the-lease-is-off
-      - alert: HoldfastSettingsDiffer
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#lease-reads-disabled
+      - alert: HoldfastSettingsMismatch
         expr: holdfast_settings_differ == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The nodes have different settings. Clients may fail after a failover.
-          runbook: docs/runbook.md#settings-differ
-      - alert: HoldfastVersionsDiffer
+          summary: Settings differ between nodes, so clients may fail after a failover.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#settings-mismatch
+      - alert: HoldfastVersionMismatch
         expr: count by (job) (count by (job, holdfast_version) (redis_instance_info)) > 1
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: The nodes have been running different versions for more than an hour.
-          runbook: docs/runbook.md#upgrade
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#rolling-upgrade

@@ -72,74 +72,74 @@ tests:
     alert_rule_test:
       - {eval_time: 62m, alertname: HoldfastNoMaster, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastNoMaster, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastNoSpareNode, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastNoSpareNode, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastQuorumAtRisk, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastQuorumAtRisk, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastNodeDown, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastNodeDown, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastNodeNotScraped, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastNodeNotScraped, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastMasterChanges, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastMasterChanges, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastStandbyBehind, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastStandbyBehind, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastFrequentFailovers, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastFrequentFailovers, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastStandbyLag, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastStandbyLag, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastFenced, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastFenced, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastPeerProblem, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastPeerProblem, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastPreflightFails, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastPreflightFails, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastWritesRefused, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastWritesRefused, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastPreflightFailing, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastPreflightFailing, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastDiskFull, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastDiskFull, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastDiskLow, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastDiskLow, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastDiskFills, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastDiskFills, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastSnapshotsFail, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastSnapshotsFail, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastDiskFillingUp, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastDiskFillingUp, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastSnapshotsFailing, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastSnapshotsFailing, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastNoBackup, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastNoBackup, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastBackupAlarm, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastBackupAlarm, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastBackupLate, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastBackupLate, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastBackupProblem, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastBackupProblem, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastBackupStale, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastBackupStale, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastBackupGap, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastBackupGap, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastSlowDisk, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastSlowDisk, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastDiskHangs, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastDiskHangs, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastDataRefused, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastDataRefused, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastMemoryShort, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastMemoryShort, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastDiskStalled, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastDiskStalled, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastOutOfMemory, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastOutOfMemory, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastMemoryLow, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastMemoryLow, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastEvictions, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastEvictions, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastSessionsVanished, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastSessionsVanished, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastManyClients, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastManyClients, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastDigestsDiffer, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastDigestsDiffer, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastDefect, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastDefect, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastClockWrong, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastClockWrong, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastKeysDisappeared, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastKeysDisappeared, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastTooManyClients, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastTooManyClients, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastDigestMismatch, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastDigestMismatch, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastCommandPanicked, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastCommandPanicked, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastClockSkew, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastClockSkew, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastClocksDisagree, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastClocksDisagree, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastClusterTimeJumped, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastClusterTimeJumped, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastCertificateEnds, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastCertificateEnds, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastCertificateExpiring, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastCertificateExpiring, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastLargePacketsLost, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastLargePacketsLost, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastReplicaBehind, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastReplicaBehind, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastNoLease, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastNoLease, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastSettingsDiffer, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastSettingsDiffer, exp_alerts: []}
-      - {eval_time: 62m, alertname: HoldfastVersionsDiffer, exp_alerts: []}
-      - {eval_time: 2h, alertname: HoldfastVersionsDiffer, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastReplicationLag, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastReplicationLag, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastLeaseReadsDisabled, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastLeaseReadsDisabled, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastSettingsMismatch, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastSettingsMismatch, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastVersionMismatch, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastVersionMismatch, exp_alerts: []}
 
   - name: Two of three nodes are dead.
     interval: 1m
@@ -155,7 +155,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: "The cluster has no reachable master. Reads and writes are unavailable."
-              runbook: docs/runbook.md#no-master
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#no-master
 
   - name: All nodes are dead.
     interval: 1m
@@ -169,7 +169,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: "The cluster has no reachable master. Reads and writes are unavailable."
-              runbook: docs/runbook.md#no-master
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#no-master
 
   - name: Prometheus has no targets.
     interval: 1m
@@ -180,7 +180,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: "The cluster has no reachable master. Reads and writes are unavailable."
-              runbook: docs/runbook.md#no-master
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#no-master
 
   - name: One of three nodes is dead.
     interval: 1m
@@ -189,12 +189,12 @@ tests:
       - {series: 'holdfast_voters_reached{job="holdfast", instance="b"}', values: '3 2x8'}
     alert_rule_test:
       - eval_time: 5m
-        alertname: HoldfastNoSpareNode
+        alertname: HoldfastQuorumAtRisk
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: "One more node failure will cause a loss of quorum."
-              runbook: docs/runbook.md#a-node-is-down
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-down
 
   - name: The remaining nodes cannot reach n3.
     interval: 1m
@@ -208,7 +208,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, peer: n3}
             exp_annotations:
               summary: "n3 is unreachable from all other nodes."
-              runbook: docs/runbook.md#a-node-is-down
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-down
 
   - name: A node is missing from the scrape targets.
     interval: 1m
@@ -223,7 +223,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "A running node is not being scraped. Check the Prometheus targets."
-              runbook: docs/runbook.md#a-node-is-down
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-not-scraped
 
   - name: Elections happen repeatedly.
     interval: 1m
@@ -231,12 +231,12 @@ tests:
       - {series: 'holdfast_raft_term{job="holdfast", instance="b"}', values: '1 2 2 3 3 4 4 5 5 6'}
     alert_rule_test:
       - eval_time: 9m
-        alertname: HoldfastMasterChanges
+        alertname: HoldfastFrequentFailovers
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "The master has changed 5 times in the last hour."
-              runbook: docs/runbook.md#the-master-changes-without-a-reason
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#frequent-failovers
 
   - name: A standby has lost contact with the primary cluster.
     interval: 1m
@@ -245,12 +245,12 @@ tests:
       - {series: 'holdfast_standby_behind_seconds{job="holdfast", instance="b"}', values: '1 1+60x5'}
     alert_rule_test:
       - eval_time: 5m
-        alertname: HoldfastStandbyBehind
+        alertname: HoldfastStandbyLag
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "The standby is more than a minute behind. Those writes will be lost if the primary cluster fails."
-              runbook: docs/runbook.md#standby-clusters
+              summary: "The standby is more than a minute behind. Unreplicated writes will be lost if the primary cluster fails."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
 
   - name: A cluster stays fenced.
     interval: 1m
@@ -264,7 +264,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "The cluster is fenced and rejects reads and writes. Run holdfast status for the next step."
-              runbook: docs/runbook.md#standby-clusters
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
 
   - name: A standby cannot log in to its primary cluster.
     interval: 1m
@@ -277,22 +277,22 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "An import or a standby pair needs attention. Run holdfast status for the cause."
-              runbook: docs/runbook.md#standby-clusters
+              summary: "Replication with the standby, primary or import source has a problem. Run holdfast status for the cause."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
 
   - name: A standby lacks a user that its primary cluster has.
     interval: 1m
     input_series:
       - {series: 'holdfast_preflight_findings{job="holdfast", instance="a"}', values: '0 1x15'}
     alert_rule_test:
-      - {eval_time: 2m, alertname: HoldfastPreflightFails, exp_alerts: []}
+      - {eval_time: 2m, alertname: HoldfastPreflightFailing, exp_alerts: []}
       - eval_time: 12m
-        alertname: HoldfastPreflightFails
+        alertname: HoldfastPreflightFailing
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "The preflight check blocks a cutover or promotion. Run holdfast status for the findings."
-              runbook: docs/runbook.md#standby-clusters
+              summary: "The preflight check is failing and would block a cutover or promotion. Run holdfast status for the findings."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
 
   - name: The master rejects writes.
     interval: 1m
@@ -300,12 +300,12 @@ tests:
       - {series: 'holdfast_writes_refused{job="holdfast", instance="b"}', values: '0 1'}
     alert_rule_test:
       - eval_time: 1m
-        alertname: HoldfastWritesRefused
+        alertname: HoldfastDiskFull
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
-              summary: "Writes are rejected with MISCONF because disk space is low."
-              runbook: docs/runbook.md#the-disk-fills
+              summary: "Writes are being rejected with MISCONF because disk space is low."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
 
   - name: Disk space is low.
     interval: 1m
@@ -319,7 +319,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
               summary: "b is low on disk space."
-              runbook: docs/runbook.md#the-disk-fills
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
 
   - name: A node has released its disk reserve.
     interval: 1m
@@ -333,7 +333,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
               summary: "b is low on disk space."
-              runbook: docs/runbook.md#the-disk-fills
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
 
   - name: Disk usage grows by 1 GB per hour.
     interval: 1m
@@ -341,12 +341,12 @@ tests:
       - {series: 'holdfast_disk_free_bytes{job="holdfast", instance="b"}', values: '2e10-16666666x200'}
     alert_rule_test:
       - eval_time: 3h
-        alertname: HoldfastDiskFills
+        alertname: HoldfastDiskFillingUp
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "The disk on b will be full within a day."
-              runbook: docs/runbook.md#the-disk-fills
+              summary: "The disk on b is predicted to fill up within 24 hours."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
 
   - name: A snapshot fails.
     interval: 1m
@@ -354,12 +354,12 @@ tests:
       - {series: 'holdfast_snapshot_errors_total{job="holdfast", instance="b"}', values: '0x5 1x5'}
     alert_rule_test:
       - eval_time: 9m
-        alertname: HoldfastSnapshotsFail
+        alertname: HoldfastSnapshotsFailing
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "b is failing to take snapshots, so its log keeps growing."
-              runbook: docs/runbook.md#the-disk-fills
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
 
   - name: The backup target is down.
     interval: 1m
@@ -367,12 +367,12 @@ tests:
       - {series: 'holdfast_backup_age_seconds{job="holdfast", instance="b"}', values: '0+60x20'}
     alert_rule_test:
       - eval_time: 12m
-        alertname: HoldfastBackupLate
+        alertname: HoldfastBackupStale
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "The newest restorable backup is 12m 0s old."
-              runbook: docs/runbook.md#backup-failures
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
 
   - name: No backup was ever saved, and the master changes.
     interval: 1m
@@ -381,14 +381,14 @@ tests:
       - {series: 'holdfast_backup_restorable_timestamp_seconds{job="holdfast", instance="b"}', values: '_x8 0x7'}
       - {series: 'holdfast_backup_age_seconds{job="holdfast", instance="b"}', values: '_x8 Inf Inf Inf Inf'}
     alert_rule_test:
-      - {eval_time: 11m, alertname: HoldfastBackupLate, exp_alerts: []}
+      - {eval_time: 11m, alertname: HoldfastBackupStale, exp_alerts: []}
       - eval_time: 11m
         alertname: HoldfastNoBackup
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: Backups are enabled, but no restorable backup is known.
-              runbook: docs/runbook.md#backup-failures
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
 
   - name: A clone saves to the same backup location.
     interval: 1m
@@ -396,12 +396,12 @@ tests:
       - {series: 'holdfast_backup_alarm{job="holdfast", instance="b", reason="conflict"}', values: '0 1x9'}
     alert_rule_test:
       - eval_time: 8m
-        alertname: HoldfastBackupAlarm
+        alertname: HoldfastBackupProblem
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, reason: conflict}
             exp_annotations:
               summary: "Backups need attention: conflict. Run holdfast status."
-              runbook: docs/runbook.md#backup-failures
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
 
   - name: The backup target was down for longer than the log retention period.
     interval: 1m
@@ -415,7 +415,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "The backups have a gap of 2h 0m 0s. Point-in-time recovery is not possible within it."
-              runbook: docs/runbook.md#backup-failures
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
 
   - name: An fsync takes a third of the election timeout.
     interval: 1m
@@ -429,7 +429,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "The disk on b is slow enough to cause a failover."
-              runbook: docs/runbook.md#the-master-changes-without-a-reason
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#slow-disk
 
   - name: An append has been in flight for two seconds.
     interval: 1m
@@ -437,12 +437,12 @@ tests:
       - {series: 'holdfast_log_append_outstanding_seconds{job="holdfast", instance="b"}', values: '2'}
     alert_rule_test:
       - eval_time: 0m
-        alertname: HoldfastDiskHangs
+        alertname: HoldfastDiskStalled
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
               summary: "The disk on b is not responding."
-              runbook: docs/runbook.md#the-master-changes-without-a-reason
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#slow-disk
 
   - name: The master rejects new data.
     interval: 1m
@@ -450,12 +450,12 @@ tests:
       - {series: 'holdfast_data_refused{job="holdfast", instance="b"}', values: '1'}
     alert_rule_test:
       - eval_time: 0m
-        alertname: HoldfastDataRefused
+        alertname: HoldfastOutOfMemory
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
-              summary: "Commands that add data are rejected with OOM."
-              runbook: docs/runbook.md#memory-is-short
+              summary: "Commands that add data are being rejected with OOM errors."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
 
   - name: A process approaches its memory limit.
     interval: 1m
@@ -463,12 +463,12 @@ tests:
       - {series: 'holdfast_memory_short{job="holdfast", instance="b"}', values: '1x9'}
     alert_rule_test:
       - eval_time: 5m
-        alertname: HoldfastMemoryShort
+        alertname: HoldfastMemoryLow
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "b is approaching a memory limit."
-              runbook: docs/runbook.md#memory-is-short
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
 
   - name: The dataset approaches maxmemory.
     interval: 1m
@@ -477,12 +477,12 @@ tests:
       - {series: 'redis_memory_max_bytes{job="holdfast", instance="b"}', values: '100x9'}
     alert_rule_test:
       - eval_time: 5m
-        alertname: HoldfastMemoryShort
+        alertname: HoldfastMemoryLow
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "b is approaching a memory limit."
-              runbook: docs/runbook.md#memory-is-short
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
 
   - name: A key is evicted.
     interval: 1m
@@ -495,7 +495,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "Keys are being evicted because memory is low. Users may be logged out."
-              runbook: docs/runbook.md#memory-is-short
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
 
   - name: A client sends FLUSHALL.
     interval: 1m
@@ -504,12 +504,12 @@ tests:
       - {series: 'redis_db_keys{job="holdfast", instance="b", db="db0"}', values: '9000x9 20x5'}
     alert_rule_test:
       - eval_time: 13m
-        alertname: HoldfastSessionsVanished
+        alertname: HoldfastKeysDisappeared
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: "More than half of the keys have disappeared in the last 15 minutes."
-              runbook: docs/runbook.md#keys-have-vanished
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#missing-keys
 
   - name: Nearly all connections are in use.
     interval: 1m
@@ -518,12 +518,12 @@ tests:
       - {series: 'redis_max_clients{job="holdfast", instance="b"}', values: '10000x9'}
     alert_rule_test:
       - eval_time: 5m
-        alertname: HoldfastManyClients
+        alertname: HoldfastTooManyClients
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "b is close to maxclients and will soon reject connections."
-              runbook: docs/runbook.md#clients-cannot-connect
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clients-cannot-connect
 
   - name: A node has a different digest.
     interval: 1m
@@ -532,12 +532,12 @@ tests:
       - {series: 'holdfast_digest_differs{job="holdfast", instance="a"}', values: '0'}
     alert_rule_test:
       - eval_time: 0m
-        alertname: HoldfastDigestsDiffer
+        alertname: HoldfastDigestMismatch
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
-              summary: "Data has diverged between nodes. One node has faulty memory or corrupt state."
-              runbook: docs/runbook.md#digests-differ
+              summary: "Data has diverged between nodes, possibly because of faulty memory."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#digest-mismatch
 
   - name: Scripts exceed the time limit on one node and the memory limit on another.
     interval: 1m
@@ -551,11 +551,11 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: "A script exceeded its limit on a and was rolled back."
-              runbook: docs/runbook.md#script-aborted
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#script-aborted
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "A script exceeded its limit on b and was rolled back."
-              runbook: docs/runbook.md#script-aborted
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#script-aborted
 
   - name: A command has panicked.
     interval: 1m
@@ -564,12 +564,12 @@ tests:
       - {series: 'holdfast_client_panics_total{job="holdfast", instance="b"}', values: '0'}
     alert_rule_test:
       - eval_time: 0m
-        alertname: HoldfastDefect
+        alertname: HoldfastCommandPanicked
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "A command panicked on b. Report this bug and attach the log."
-              runbook: docs/runbook.md#a-command-has-met-a-defect
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#command-panicked
 
   - name: A clock is slow by two seconds.
     interval: 1m
@@ -577,12 +577,12 @@ tests:
       - {series: 'holdfast_clock_skew_seconds{job="holdfast", instance="b"}', values: '-2x9'}
     alert_rule_test:
       - eval_time: 5m
-        alertname: HoldfastClockWrong
+        alertname: HoldfastClockSkew
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "The clock on b is off by 2 s."
-              runbook: docs/runbook.md#a-clock-is-wrong
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clock-skew
 
   - name: All clocks differ.
     interval: 1m
@@ -595,8 +595,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "There is no majority of nodes whose clocks agree."
-              runbook: docs/runbook.md#a-clock-is-wrong
+              summary: "The node clocks differ so much that no majority agrees on the time."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clock-skew
 
   - name: Cluster time was stepped to match the clocks.
     interval: 1m
@@ -608,8 +608,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "Cluster time was stepped because it differed from most node clocks by more than a second."
-              runbook: docs/runbook.md#a-clock-is-wrong
+              summary: "Cluster time was stepped to match a majority of the node clocks. Keys may have expired early."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clock-skew
 
   - name: A certificate expires in a day.
     interval: 1m
@@ -617,12 +617,12 @@ tests:
       - {series: 'holdfast_certificate_expiry_seconds{job="holdfast", instance="b", port="data", certificate="server"}', values: '86400'}
     alert_rule_test:
       - eval_time: 0m
-        alertname: HoldfastCertificateEnds
+        alertname: HoldfastCertificateExpiring
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b, port: data, certificate: server}
             exp_annotations:
               summary: "A certificate on b expires in 1d 0h 0m 0s."
-              runbook: docs/runbook.md#a-certificate-ends
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#certificate-expired
 
   - name: Entries do not reach a node.
     interval: 1m
@@ -635,7 +635,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "The network between the nodes is dropping large packets."
-              runbook: docs/runbook.md#the-network-loses-large-packets
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#mtu-mismatch
 
   - name: A replica falls behind the master.
     interval: 1m
@@ -644,12 +644,12 @@ tests:
       - {series: 'holdfast_leader{job="holdfast", instance="b"}', values: '1x15'}
     alert_rule_test:
       - eval_time: 14m
-        alertname: HoldfastReplicaBehind
+        alertname: HoldfastReplicationLag
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b, peer: n3}
             exp_annotations:
               summary: "n3 is falling behind the master."
-              runbook: docs/runbook.md#a-replica-is-behind
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#replication-lag
 
   - name: A voter has a different election timeout.
     interval: 1m
@@ -657,12 +657,12 @@ tests:
       - {series: 'holdfast_lease_off{job="holdfast", instance="b", reason="voters"}', values: '1x9'}
     alert_rule_test:
       - eval_time: 8m
-        alertname: HoldfastNoLease
+        alertname: HoldfastLeaseReadsDisabled
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b, reason: voters}
             exp_annotations:
               summary: "Lease reads are disabled, so reads are slower. The reason is \"voters\"."
-              runbook: docs/runbook.md#the-lease-is-off
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#lease-reads-disabled
 
   - name: A node has a different password.
     interval: 1m
@@ -670,12 +670,12 @@ tests:
       - {series: 'holdfast_settings_differ{job="holdfast", instance="b"}', values: '1x9'}
     alert_rule_test:
       - eval_time: 8m
-        alertname: HoldfastSettingsDiffer
+        alertname: HoldfastSettingsMismatch
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "The nodes have different settings. Clients may fail after a failover."
-              runbook: docs/runbook.md#settings-differ
+              summary: "Settings differ between nodes, so clients may fail after a failover."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#settings-mismatch
 
   - name: A node was missed during an upgrade.
     interval: 1m
@@ -684,12 +684,12 @@ tests:
       - {series: 'redis_instance_info{job="holdfast", instance="b", holdfast_version="1.2"}', values: '1x90'}
     alert_rule_test:
       - eval_time: 70m
-        alertname: HoldfastVersionsDiffer
+        alertname: HoldfastVersionMismatch
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "The nodes have been running different versions for more than an hour."
-              runbook: docs/runbook.md#upgrade
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#rolling-upgrade
 
   - name: A script exceeds its memory limit once.
     interval: 1m
@@ -704,5 +704,5 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: "A script exceeded its limit on a and was rolled back."
-              runbook: docs/runbook.md#script-aborted
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#script-aborted
       - {eval_time: 20m, alertname: HoldfastScriptAborted, exp_alerts: []}

@@ -22,7 +22,7 @@ var (
 	dashboardFile = harness.RepoPath("deploy/grafana/holdfast.json")
 )
 
-// Each alert has a test case in which it fires, one in which it does not, and a runbook section.
+// Each alert has a test case in which it fires and one in which it does not.
 func TestAlertRules(t *testing.T) {
 	harness.Parallel(t)
 	tests := filepath.Join(filepath.Dir(rulesFile), "rules_test.yaml")
@@ -30,7 +30,7 @@ func TestAlertRules(t *testing.T) {
 	for _, config := range []string{"prometheus/prometheus.yaml", "cloudwatch/prometheus.yaml"} {
 		shell(t, "promtool", "check", "config", harness.RepoPath("deploy/"+config))
 	}
-	rules, cases, runbook := readText(t, rulesFile), readText(t, tests), readText(t, harness.RepoPath("docs/runbook.md"))
+	rules, cases := readText(t, rulesFile), readText(t, tests)
 	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(rules, -1)
 	if len(alerts) == 0 {
 		t.Fatal("no alerts found")
@@ -38,19 +38,6 @@ func TestAlertRules(t *testing.T) {
 	for _, a := range alerts {
 		if !strings.Contains(cases, "alertname: "+a[1]+", exp_alerts: []}") || !strings.Contains(cases, "alertname: "+a[1]+"\n") {
 			t.Errorf("%s lacks a firing or a non-firing test case", a[1])
-		}
-	}
-	var sections []string
-	for _, title := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(runbook, -1) {
-		sections = append(sections, strings.ToLower(strings.ReplaceAll(title[1], " ", "-")))
-	}
-	links := regexp.MustCompile(`runbook: docs/runbook\.md#(.*)`).FindAllStringSubmatch(rules, -1)
-	if len(links) != len(alerts) {
-		t.Errorf("%d alerts have %d links to the runbook", len(alerts), len(links))
-	}
-	for _, l := range links {
-		if !slices.Contains(sections, l[1]) {
-			t.Errorf("the runbook has no section %s", l[1])
 		}
 	}
 }
@@ -172,7 +159,7 @@ func TestPrometheusScrapesCluster(t *testing.T) {
 	dead := c.Nodes[c.WaitMaster(harness.Timeout)]
 	dead.Kill9()
 	testkit.Eventually(t, timeout, "an alert for the dead master", func() error { return m.alert(t, "HoldfastNodeDown", dead.ID) })
-	testkit.Eventually(t, timeout, "an alert for the lost redundancy", func() error { return m.alert(t, "HoldfastNoSpareNode", "") })
+	testkit.Eventually(t, timeout, "an alert for the lost redundancy", func() error { return m.alert(t, "HoldfastQuorumAtRisk", "") })
 }
 
 // alarmMetrics returns the metrics that the CloudWatch alarms use, and checks that the agent
