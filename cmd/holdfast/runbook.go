@@ -12,119 +12,190 @@ import (
 	"github.com/holdfast/holdfast/docs"
 )
 
+// Locations of the documents that the runbook links to.
+const (
+	onlineDocs  = "https://github.com/holdfast/holdfast/blob/main/docs/"
+	packageDocs = "/usr/share/doc/holdfast/"
+)
+
 func (p program) runbookCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:   "runbook [SECTION | TEXT]",
+		Use:   "runbook [ENTRY | ALERT | TEXT]",
 		Short: "Print or search the troubleshooting guide",
-		Long: `Print a section of the runbook, or search it for TEXT such as an error message or
-a log line. Without arguments, list the sections.`,
-		Example: `  holdfast runbook no-master
+		Long: `Print the runbook entry that best matches a heading, an alert name, or TEXT such as an
+error message or a log line. Without arguments, list the entries.`,
+		Example: `  holdfast runbook disk full
+  holdfast runbook HoldfastNoMaster
   holdfast runbook READONLY`,
 		DisableFlagParsing:    true, // TEXT may contain dashes
 		DisableFlagsInUseLine: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			wanted := strings.Join(args, " ")
-			if wanted == "-h" || wanted == "--help" {
+			query := strings.Join(args, " ")
+			if query == "-h" || query == "--help" {
 				return cmd.Help()
 			}
-			if wanted != "" {
-				return p.searchRunbook(wanted)
+			if query != "" {
+				return p.searchRunbook(query)
 			}
-			cmd.Printf("%s\nSections:\n", cmd.UsageString())
-			p.printSections(sections(docs.Runbook))
+			cmd.Printf("%s\nEntries:\n", cmd.UsageString())
+			p.listEntries(runbookEntries(docs.Runbook))
 			return nil
 		},
 	}
 }
 
-// searchRunbook prints the section whose name is wanted or, if there is none, looks for sections
-// that contain that text.
-func (p program) searchRunbook(wanted string) error {
-	var found []section
-	for _, s := range sections(docs.Runbook) {
-		switch {
-		case s.name == anchor(wanted):
-			fmt.Fprint(p.stdout, s.text)
-			return nil
-		case s.matches(normalize(wanted)):
-			found = append(found, s)
-		}
-	}
-	switch len(found) {
+// searchRunbook prints the entry that best matches query, or lists the candidates if several match
+// equally well.
+func (p program) searchRunbook(query string) error {
+	switch found := bestEntries(runbookEntries(docs.Runbook), query); len(found) {
 	case 0:
-		return fmt.Errorf(`no match for '%s'; try fewer words, or run "holdfast runbook" to list the sections`, wanted)
+		return fmt.Errorf(`no match for '%s'; try fewer words, or run "holdfast runbook" to list the entries`, query)
 	case 1:
-		fmt.Fprint(p.stdout, found[0].text)
+		fmt.Fprint(p.stdout, found[0].render())
 	default:
-		fmt.Fprintln(p.stdout, "Several sections match. Choose one:")
-		p.printSections(found)
+		fmt.Fprintln(p.stdout, "Several entries match:")
+		p.listEntries(found)
 	}
 	return nil
 }
 
-func (p program) printSections(sections []section) {
-	for _, s := range sections {
-		fmt.Fprintln(p.stdout, "  holdfast runbook", s.name)
+func (p program) listEntries(entries []runbookEntry) {
+	for _, e := range entries {
+		fmt.Fprintln(p.stdout, "  holdfast runbook", e.anchor())
 	}
 }
 
-// section is a Markdown heading and the text up to the next one.
-type section struct {
-	name string // link anchor
-	text string
+// runbookEntry is a Markdown heading and the text up to the next one.
+type runbookEntry struct{ heading, body string }
+
+var (
+	entryHeading = regexp.MustCompile(`(?m)^##+ (.*)\n`)
+	markdownLink = regexp.MustCompile(`\[([^\]]+)\]\(([^)]+)\)`)
+	// quotedMessage matches a Holdfast message, which is in quotation marks; an alert name; or
+	// an error from other software, which is in italics.
+	quotedMessage = regexp.MustCompile("\"[^\"]+\"|`Holdfast\\w+`|\\b_[^_]+_\\b")
+	// inflection matches the word endings that searches ignore.
+	inflection = regexp.MustCompile(`(\w{3,}?)(?:ing|ed|es|e|s)\b`)
+)
+
+// runbookEntries splits a Markdown document into entries, omitting headings that have no text.
+func runbookEntries(markdown string) (entries []runbookEntry) {
+	bodies := entryHeading.Split(markdown, -1)[1:]
+	for i, m := range entryHeading.FindAllStringSubmatch(markdown, -1) {
+		if body := strings.TrimSpace(bodies[i]); body != "" {
+			entries = append(entries, runbookEntry{m[1], body})
+		}
+	}
+	return entries
 }
 
-// matches reports whether the section contains the search text, or quotes a message that is part of
-// the search text. The second case handles whole log lines, which include variable parts such as
-// names and numbers.
-func (s *section) matches(wanted string) bool {
-	text := normalize(s.text)
-	return strings.Contains(text, wanted) || slices.ContainsFunc(quotation.FindAllStringSubmatch(text, -1), func(m []string) bool {
-		return strings.Contains(wanted, m[1])
+// anchor returns the entry's link anchor.
+func (e runbookEntry) anchor() string {
+	return strings.ToLower(strings.ReplaceAll(e.heading, " ", "-"))
+}
+
+// render formats the entry for a terminal, turning its links into footnotes.
+func (e runbookEntry) render() string {
+	var targets []string
+	body := markdownLink.ReplaceAllStringFunc(e.body, func(link string) string {
+		m := markdownLink.FindStringSubmatch(link)
+		if !slices.Contains(targets, m[2]) {
+			targets = append(targets, m[2])
+		}
+		return fmt.Sprintf("%s [%d]", m[1], slices.Index(targets, m[2])+1)
 	})
-}
-
-// quotation matches a quoted message of at least two words.
-var quotation = regexp.MustCompile(`"([^" ]+ [^"]+)"`)
-
-// sections returns the non-empty sections of a Markdown document.
-func sections(markdown string) (list []section) {
-	var s section
-	hasText, code := false, false
-	end := func() {
-		if hasText && s.name != "" {
-			list = append(list, s)
+	var b strings.Builder
+	fmt.Fprintf(&b, "# %s\n\n%s\n", e.heading, body)
+	if len(targets) > 0 {
+		b.WriteString("\n")
+	}
+	for i, target := range targets {
+		if file, anchor, _ := strings.Cut(target, "#"); file == "" {
+			fmt.Fprintf(&b, "[%d] holdfast runbook %s\n", i+1, anchor)
+		} else {
+			fmt.Fprintf(&b, "[%d] %s\n    or %s\n", i+1, packageDocs+file, onlineDocs+target)
 		}
 	}
-	for line := range strings.Lines(markdown) {
-		text := strings.TrimSpace(line)
-		if strings.HasPrefix(text, "```") {
-			code = !code
-		}
-		if !code && strings.HasPrefix(line, "##") {
-			end()
-			s, hasText = section{anchor(strings.TrimLeft(text, "# ")), line}, false
-			continue
-		}
-		s.text += line
-		hasText = hasText || text != ""
+	return b.String()
+}
+
+// bestEntries returns the entries that match query best, in document order. The query may also be
+// a link to an entry.
+func bestEntries(entries []runbookEntry, query string) (best []runbookEntry) {
+	if _, anchor, ok := strings.Cut(query, "runbook.md#"); ok {
+		query = anchor
 	}
-	end()
-	return list
-}
-
-// anchor returns the link anchor for a heading.
-func anchor(heading string) string {
-	return strings.Map(func(r rune) rune {
-		switch {
-		case r == ' ':
-			return '-'
-		case r == '-' || unicode.IsLetter(r) || unicode.IsDigit(r):
-			return unicode.ToLower(r)
+	if query = normalize(query); strings.TrimSpace(query) == "" {
+		return nil
+	}
+	top := 1
+	for _, e := range entries {
+		switch score := e.score(query); {
+		case score > top:
+			top, best = score, []runbookEntry{e}
+		case score == top:
+			best = append(best, e)
 		}
-		return -1
-	}, heading)
+	}
+	return best
 }
 
-// normalize converts text to lowercase and collapses whitespace.
-func normalize(text string) string { return strings.ToLower(strings.Join(strings.Fields(text), " ")) }
+// Match scores, from weakest to strongest.
+const (
+	noMatch = iota
+	wordsInBody
+	phraseInBody
+	wordsInSymptoms
+	phraseInSymptoms
+	wordsInHeading
+	wholeMessage // plus the length of the message, so that the most specific one wins
+	wholeHeading = 1 << 20
+)
+
+// score rates how well the entry matches a normalized query.
+func (e runbookEntry) score(query string) int {
+	body := markdownLink.ReplaceAllString(e.body, "$1")
+	symptoms, _, _ := strings.Cut(body, "\n\n")
+	heading, message := normalize(e.heading), longestMessage(body, query)
+	switch {
+	case heading == query:
+		return wholeHeading
+	case message > 0:
+		return wholeMessage + message
+	case containsWords(heading, query), containsWords(query, heading):
+		return wordsInHeading
+	case strings.Contains(normalize(symptoms), query):
+		return phraseInSymptoms
+	case containsWords(heading+normalize(symptoms), query):
+		return wordsInSymptoms
+	case strings.Contains(normalize(body), query):
+		return phraseInBody
+	case containsWords(heading+normalize(body), query):
+		return wordsInBody
+	}
+	return noMatch
+}
+
+// longestMessage returns the length of the longest message or alert name that text quotes and query
+// contains, or 0. This finds the entry for a pasted log line despite its timestamp and fields.
+func longestMessage(text, query string) (longest int) {
+	for _, quoted := range quotedMessage.FindAllString(text, -1) {
+		if message := normalize(quoted); strings.Contains(query, message) {
+			longest = max(longest, len(message))
+		}
+	}
+	return longest
+}
+
+// containsWords reports whether each word of query is a prefix of a word in text. Both arguments
+// must be normalized.
+func containsWords(text, query string) bool {
+	return !slices.ContainsFunc(strings.Fields(query), func(word string) bool { return !strings.Contains(text, " "+word) })
+}
+
+// normalize returns the words of text in lower case and without inflections or punctuation, with a
+// space before and after each word.
+func normalize(text string) string {
+	words := strings.FieldsFunc(strings.ToLower(text), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+	return " " + inflection.ReplaceAllString(strings.Join(words, " "), "$1") + " "
+}
