@@ -44,6 +44,9 @@ type Node struct {
 	Ready        bool   `json:"ready"`   // has caught up since it started
 	Applied      uint64 `json:"applied"` // last applied log index
 	Behind       uint64 `json:"behind"`  // log entries behind the most advanced node
+	// Unchecked is set if the node responds to pings but did not answer the status query, so that
+	// Ready and Health are unknown.
+	Unchecked bool `json:"unchecked,omitempty"`
 
 	Health Health `json:"-"` // flattened into the node's JSON object
 }
