@@ -1,4 +1,4 @@
-// Package docs embeds the documentation that the holdfast command prints.
+// Package docs embeds the documentation that the holdfast command prints and that nodes serve.
 package docs
 
 import _ "embed" // for go:embed

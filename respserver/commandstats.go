@@ -120,17 +120,18 @@ func (s *Server) callStats(e *entry) callStats {
 	return c
 }
 
-// CommandTotals returns the number of executed commands and their total duration. CONFIG RESETSTAT
-// resets both.
-func (s *Server) CommandTotals() (commands int64, elapsed time.Duration) {
+// CommandTotals returns the number of executed commands and the distribution of their durations,
+// which the caller owns. CONFIG RESETSTAT resets both.
+func (s *Server) CommandTotals() (commands int64, durations *latency.Distribution) {
+	durations = new(latency.Distribution)
 	for i := range s.stats.shards {
 		for j := range s.stats.shards[i].calls {
 			if n := s.stats.shards[i].calls[j].Load(); n != nil {
-				elapsed += time.Duration(n.nanos.Load())
+				durations.Merge(&n.histogram)
 			}
 		}
 	}
-	return s.stats.commands.Load(), elapsed
+	return s.stats.commands.Load(), durations
 }
 
 func (s *Server) lookups() (hits, misses int64) {

@@ -213,6 +213,7 @@ func (n *Node) servedListeners() []listener {
 
 func (n *Node) httpConfig() adminhttp.Config {
 	return adminhttp.Config{
+		History: n.status.History,
 		Metrics: n.status.Registry(), Status: n.status.Page, TLS: n.metricsTLS(), Ready: n.status.Readable, Leader: n.status.VerifyMaster, Log: n.log,
 	}
 }

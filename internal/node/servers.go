@@ -197,5 +197,5 @@ func (n *Node) openMonitor() error {
 		Importer: n.importer, Upstream: n.upstream, Backups: n.backups, Memory: n.memory, Scripts: n.scripts,
 		Certs: &n.certs, Saves: n.snapshots.Status, FailedHandshakes: n.sockets.failedHandshakes,
 	})
-	return n.raft.Handle(monitor.Kind, n.status.Serve)
+	return n.status.ServePeers()
 }

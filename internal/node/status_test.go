@@ -2,17 +2,17 @@ package node
 
 import (
 	"encoding/json"
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/ha/status"
-	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// The status page at / loads /status.json, which holds the output of "holdfast status" and the last
-// hour of statistics.
+// The status page at / loads /status.json, which holds the cluster's status, and /history.json,
+// which holds the last hour of statistics.
 func TestStatusPage(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -22,24 +22,33 @@ func TestStatusPage(t *testing.T) {
 	}
 	var page struct {
 		Cluster status.Cluster
-		Table   []status.Row
-		Masters []string
-		Trend   monitor.Trend
+		Overall status.Condition
 	}
-	testkit.Eventually(t, soon, "the first point of the plots", func() error {
-		_, text := m.httpGet("/status.json")
-		if err := json.Unmarshal([]byte(text), &page); err != nil {
+	var history struct {
+		Nodes map[string][]struct{ At, Memory int64 }
+	}
+	testkit.Eventually(t, soon, "the first election and the first sample", func() error {
+		_, statusText := m.httpGet("/status.json")
+		_, historyText := m.httpGet("/history.json")
+		if err := errors.Join(json.Unmarshal([]byte(statusText), &page), json.Unmarshal([]byte(historyText), &history)); err != nil {
 			return err
 		}
-		return testkit.Check(len(page.Trend.Memory) > 0 && len(page.Masters) == 1, "%s", text)
+		return testkit.Check(len(history.Nodes["n1"]) > 0 && len(page.Cluster.Masters) == 1, "%s %s", statusText, historyText)
 	})
+	if p := history.Nodes["n1"][0]; p.At == 0 || p.At%10 != 0 || p.Memory == 0 {
+		t.Errorf("the first sample: %+v", p)
+	}
 	if advice := page.Cluster.Verdict.Advice; advice != "Healthy: n1 is master. A single node tolerates no failures." {
 		t.Error(advice)
 	}
-	if row := page.Table[1]; row[0] != "n1" || row[1] != status.Master || row[2] != m.data() || row[3] != "test" || row[4] != "now" || row[6] == "-" || row[7] == "-" || !strings.HasSuffix(row[10], " ago") {
-		t.Errorf("the node: %q", row)
+	if page.Overall.State != status.OK {
+		t.Errorf("the overall condition: %+v", page.Overall)
 	}
-	if !strings.HasSuffix(page.Masters[0], "n1 is master: no previous master is known") {
-		t.Errorf("the last master: %q", page.Masters)
+	n := page.Cluster.Nodes[0]
+	if h := n.Health; n.ID != "n1" || n.Role != status.Master || n.Address != m.data() || n.Version != "test" || h.Free == nil || h.Clock == nil || h.Restorable == nil {
+		t.Errorf("the node: %+v", n)
+	}
+	if got := page.Cluster.Masters[0].String(); got != "n1 is master: no previous master is known" {
+		t.Errorf("the last master: %q", got)
 	}
 }

@@ -17,7 +17,7 @@ func (c *Cluster) Text() string {
 	}
 	b.WriteString("\n")
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	for _, row := range c.Table() {
+	for _, row := range c.table() {
 		for i := range row {
 			row[i] = printable(row[i])
 		}
@@ -35,27 +35,18 @@ func (c *Cluster) Text() string {
 	if len(c.Masters) > 0 {
 		b.WriteString("\nrecent master changes\n")
 	}
-	for _, line := range c.Changes() {
-		fmt.Fprintln(&b, printable(line))
+	for _, m := range c.Masters {
+		fmt.Fprintf(&b, "%s  %s\n", formatTime(m.At), printable(m.String()))
 	}
 	return b.String()
 }
 
-// Changes returns one line per recent master change, newest first.
-func (c *Cluster) Changes() []string {
-	lines := make([]string, len(c.Masters))
-	for i, m := range c.Masters {
-		lines[i] = formatTime(m.At) + "  " + m.String()
-	}
-	return lines
-}
+// row is a row of the node table.
+type row [11]string
 
-// Row is a row of the node table.
-type Row [11]string
-
-// Table returns a header row followed by one row per node.
-func (c *Cluster) Table() []Row {
-	rows := []Row{{"NODE", "ROLE", "ADDRESS", "VERSION", "LAST SEEN", "BEHIND", "DISK FREE", "CLOCK", "CERTIFICATE", "BACKUP", "RESTORE FROM"}}
+// table returns a header row followed by one row per node.
+func (c *Cluster) table() []row {
+	rows := []row{{"NODE", "ROLE", "ADDRESS", "VERSION", "LAST SEEN", "BEHIND", "DISK FREE", "CLOCK", "CERTIFICATE", "BACKUP", "RESTORE FROM"}}
 	for i := range c.Nodes {
 		rows = append(rows, c.Nodes[i].row())
 	}
@@ -66,8 +57,8 @@ func (c *Cluster) Table() []Row {
 const largeSkew = 100 * second
 
 // row returns the node's table row, with "-" for unknown values.
-func (n *Node) row() Row {
-	cells := Row{n.ID, n.Role, n.Address, n.Version, "now", fmt.Sprint(n.Behind)}
+func (n *Node) row() row {
+	cells := row{n.ID, n.Role, n.Address, n.Version, "now", fmt.Sprint(n.Behind)}
 	if !n.Responding {
 		cells[4] = formatDuration(n.SilentMillis) + " ago"
 	}

@@ -1,5 +1,6 @@
-// Package adminhttp serves the status page at /, Prometheus metrics at /metrics, and the health
-// checks /healthz, /readyz and /leader. It obtains all data through the functions in Config.
+// Package adminhttp serves the status page at /, the documentation under /docs/, Prometheus metrics
+// at /metrics, and the health checks /healthz, /readyz and /leader. It obtains all data through the
+// functions in Config.
 package adminhttp
 
 import (
@@ -24,9 +25,9 @@ type Check func(ctx context.Context) error
 // Config configures a Server. All fields except TLS are required.
 type Config struct {
 	Metrics prometheus.Gatherer
-	// Status returns the JSON for the status page. It must be safe for concurrent use and return
-	// promptly when ctx is done.
-	Status func(ctx context.Context) []byte
+	// Status and History return the JSON for the status page and its charts. They must be safe for
+	// concurrent use and return promptly when ctx is done.
+	Status, History func(ctx context.Context) []byte
 	// TLS is nil for plain HTTP. Handler ignores it.
 	TLS *TLS
 	// Ready checks that the node can serve clients.
@@ -62,13 +63,7 @@ var checks = []string{"/healthz", "/readyz", "/leader"}
 // on success, or with status 503 and the reason on failure.
 func Handler(cfg Config) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", page)
-	mux.HandleFunc("GET /status.json", func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), checkTimeout)
-		defer cancel()
-		setHeaders(w, "application/json")
-		_, _ = w.Write(cfg.Status(ctx)) // fails only if the client disconnected
-	})
+	handlePages(mux, cfg)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{
 		ErrorLog:            gatherLog{cfg.Log},
 		ErrorHandling:       promhttp.ContinueOnError,

@@ -27,7 +27,7 @@ func config() adminhttp.Config {
 	metrics.MustRegister(up)
 	yes := func(context.Context) error { return nil }
 	status := func(context.Context) []byte { return []byte(`{"verdict":{}}`) }
-	return adminhttp.Config{Metrics: metrics, Status: status, Ready: yes, Leader: yes, Log: slog.New(slog.DiscardHandler)}
+	return adminhttp.Config{Metrics: metrics, Status: status, History: status, Ready: yes, Leader: yes, Log: slog.New(slog.DiscardHandler)}
 }
 
 func get(cfg adminhttp.Config, method, path string) *httptest.ResponseRecorder {

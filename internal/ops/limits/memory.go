@@ -32,6 +32,7 @@ type Memory struct {
 	peersLow func() bool     // reports whether too many other nodes are low on memory
 
 	limit atomic.Int64 // effective limit in bytes, 0 for none
+	used  atomic.Int64 // bytes in use at the last measurement
 
 	// The remaining fields are owned by the Run goroutine.
 	meter    *memlimit.Meter
@@ -81,6 +82,9 @@ func (m *Memory) Beat() { wake.Notify(m.beat) }
 
 // Limit returns the effective memory limit in bytes, or 0 if there is none.
 func (m *Memory) Limit() int64 { return m.limit.Load() }
+
+// Used returns the number of bytes that counted toward the limit at the last measurement.
+func (m *Memory) Used() int64 { return m.used.Load() }
 
 // CheckScripts returns an error if the script memory limit in c is too high for this machine.
 func (m *Memory) CheckScripts(c *config.Config) error { return c.CheckScriptMemory(m.machine) }
@@ -139,7 +143,9 @@ func (m *Memory) inUse() (all, data int64) {
 	}
 	m.lastData = data
 	// Copies of a key share memory only until the next restart, so they count in full.
-	return max(need.Live+data-m.dataAtGC, data) + need.Other, data
+	all = max(need.Live+data-m.dataAtGC, data) + need.Other
+	m.used.Store(all)
+	return all, data
 }
 
 // Refusal returns the error for writes that add data, or nil if the master currently accepts them.

@@ -78,7 +78,7 @@ type Monitor struct {
 	cfg     Config
 	servers Servers
 	stats   limits.Bypassable[storeStats]
-	trend   trend
+	history history
 
 	// cache is locked while the peers are queried, so concurrent callers share one result.
 	cache struct {

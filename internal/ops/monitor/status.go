@@ -4,10 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
@@ -17,15 +15,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Kind identifies peer connections that carry status requests.
-const Kind = "status"
-
-const (
-	// queryTimeout limits the time spent collecting all peers' responses.
-	queryTimeout     = 500 * time.Millisecond
-	cacheTTL         = 500 * time.Millisecond
-	maxResponseBytes = 64 << 10
-)
+// cacheTTL is how long callers of Cluster share a result.
+const cacheTTL = 500 * time.Millisecond
 
 type outageReason struct {
 	at   time.Duration // clock.Boot time at which the text was computed
@@ -132,11 +123,10 @@ func (m *Monitor) JSON(ctx context.Context) []byte {
 func (m *Monitor) Page(ctx context.Context) []byte {
 	c := m.Cluster(ctx)
 	text, err := json.Marshal(struct {
+		Name    string          `json:"name"`
 		Cluster *status.Cluster `json:"cluster"`
-		Table   []status.Row    `json:"table"`
-		Masters []string        `json:"masters"`
-		Trend   Trend           `json:"trend"`
-	}{c, c.Table(), c.Changes(), m.trend.export()})
+		status.Overview
+	}{m.cfg.Settings.Config().MasterNames[0], c, c.Overview()})
 	if err != nil {
 		return nil // unreachable: strings and numbers always encode
 	}
@@ -153,18 +143,12 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 	}
 	v := m.cfg.Raft.View()
 	c := m.localView(&v)
-	responses := make([]*response, len(c.Nodes))
-	// Ignore this caller's cancellation, because other callers share the result.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), queryTimeout)
-	defer cancel()
-	var wg sync.WaitGroup
+	ids := make([]string, len(c.Nodes))
 	for i := range c.Nodes {
-		if peer := &c.Nodes[i]; peer.Responding && peer.ID != v.Self {
-			wg.Go(func() { responses[i] = m.query(ctx, peer.ID) })
-		}
+		ids[i] = c.Nodes[i].ID
 	}
-	wg.Wait()
-	merge(c, responses)
+	// Ignore this caller's cancellation, because other callers share the result.
+	merge(c, queryPeers[response](context.WithoutCancel(ctx), m.cfg.Raft, &v, ids, statusKind))
 	furthest := uint64(0)
 	for i := range c.Nodes {
 		furthest = max(furthest, c.Nodes[i].Applied)
@@ -185,6 +169,7 @@ func merge(c *status.Cluster, responses []*response) {
 	c.MasterUnchecked = c.Master != "" && c.Master != c.ReportedBy
 	for i, r := range responses {
 		if r == nil {
+			c.Nodes[i].Unchecked = c.Nodes[i].Responding && c.Nodes[i].ID != c.ReportedBy
 			continue
 		}
 		c.Nodes[i] = mergeNode(c.Nodes[i], r.Node)
@@ -309,27 +294,6 @@ func (m *Monitor) rejection(diskFull, diskShort bool) string {
 		return status.RefusesPaused
 	}
 	return ""
-}
-
-// Serve answers a peer's status request.
-func (m *Monitor) Serve(conn net.Conn, _ string) {
-	defer time.AfterFunc(queryTimeout, func() { _ = conn.Close() }).Stop()
-	_ = json.NewEncoder(conn).Encode(m.selfStatus()) // fails only if the peer has disconnected
-}
-
-// query requests a peer's status. It returns nil on an error or timeout.
-func (m *Monitor) query(ctx context.Context, id string) *response {
-	conn, err := m.cfg.Raft.Dial(ctx, id, Kind)
-	if err != nil {
-		return nil
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	var s response
-	if json.NewDecoder(io.LimitReader(conn, maxResponseBytes)).Decode(&s) != nil {
-		return nil
-	}
-	return &s
 }
 
 // standbys returns the standby clusters that replicate from this node.

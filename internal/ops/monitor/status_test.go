@@ -22,3 +22,16 @@ func TestReplicaReportsOwnershipOfTheMaster(t *testing.T) {
 		t.Errorf("got %+v, want the master marked as unchecked", c)
 	}
 }
+
+// A peer that answers pings but not the status query must not pass for healthy.
+func TestSilentPeerIsUnchecked(t *testing.T) {
+	c := &status.Cluster{ReportedBy: "n1", Nodes: []status.Node{
+		{ID: "n1", Responding: true}, {ID: "n2", Responding: true}, {ID: "n3", Responding: true}, {ID: "n4"},
+	}}
+	merge(c, []*response{nil, nil, {}, nil})
+	for _, n := range c.Nodes {
+		if n.Unchecked != (n.ID == "n2") {
+			t.Errorf("%s: Unchecked is %v", n.ID, n.Unchecked)
+		}
+	}
+}

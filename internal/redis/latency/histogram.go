@@ -48,6 +48,18 @@ func (s *Distribution) Merge(h *Histogram) {
 	}
 }
 
+// Since returns the durations recorded after an earlier snapshot of the same histograms. It returns
+// nil if a count has decreased, which means that the histograms were reset.
+func (s *Distribution) Since(earlier *Distribution) *Distribution {
+	d := &Distribution{Total: s.Total - earlier.Total}
+	for i, n := range s.counts {
+		if d.counts[i] = n - earlier.counts[i]; d.counts[i] < 0 {
+			return nil
+		}
+	}
+	return d
+}
+
 // Percentile returns the duration at the given percentile, from 0 to 100.
 func (s *Distribution) Percentile(percent float64) time.Duration {
 	wanted := max(int64(percent/100*float64(s.Total)+0.5), 1)
