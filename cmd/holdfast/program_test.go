@@ -84,18 +84,17 @@ func TestArgumentsReachTheNode(t *testing.T) {
 // Invalid arguments result in exit code 2. No node is started, and no values are echoed.
 func TestInvalidArguments(t *testing.T) {
 	for want, args := range map[string][]string{
-		"flags: unknown directive 'prot'; did you mean 'port'?":            {"--prot", "hunter2"},
-		"flag --port needs a value":                                        {"--port"},
-		"flag --port: argument couldn't be parsed":                         {"--port", "hunter2"},
-		"directives start with two dashes":                                 {"-requirepass=hunter2"},
-		"flags: unknown directive\n":                                       {"--hunter2"},
-		"expected at most one config file":                                 {"requirepass", "hunter2"},
-		"configuration file: open ":                                        {filepath.Join(t.TempDir(), "gone")},
-		"node-id: must be set to one of the IDs in the peers directive: a": {"--peers", "a=h:1"},
-		"sentinel-port: 6379 is already used by the port directive":        {"--sentinel-port", "6379"},
-		"environment variable HOLDFAST_PORT: argument ":                    {"--timeout", "1"},
-		"no such command or file 'statsu'; did you mean 'status'?":         {"statsu"},
-		"'check-confg'; did you mean 'check-config'?":                      {"check-confg", "redis.conf"},
+		"flags: unknown directive 'prot'; did you mean 'port'?":     {"--prot", "hunter2"},
+		"flag --port needs a value":                                 {"--port"},
+		"flag --port: argument couldn't be parsed":                  {"--port", "hunter2"},
+		"directives start with two dashes":                          {"-requirepass=hunter2"},
+		"flags: unknown directive\n":                                {"--hunter2"},
+		"expected at most one config file":                          {"requirepass", "hunter2"},
+		"configuration file: open ":                                 {filepath.Join(t.TempDir(), "gone")},
+		"sentinel-port: 6379 is already used by the port directive": {"--sentinel-port", "6379"},
+		"environment variable HOLDFAST_PORT: argument ":             {"--timeout", "1"},
+		"no such command or file 'statsu'; did you mean 'status'?":  {"statsu"},
+		"'check-confg'; did you mean 'check-config'?":               {"check-confg", "redis.conf"},
 	} {
 		environ := []string{}
 		if strings.HasPrefix(want, "environment") {

@@ -72,7 +72,7 @@ type Config struct {
 	SentinelResolveHostnames, SentinelAnnounceHostnames bool
 
 	// Cluster settings.
-	NodeID          string   // "" to generate one; required if Peers is set
+	NodeID          string   // "" to use the stored ID, find it in Peers or generate one
 	Peers           []Peer   // all nodes including this one; empty for a single-node cluster
 	Join            []string // Raft addresses of a cluster to join; cannot be combined with Peers
 	RaftPort        int

@@ -272,8 +272,12 @@ var clusterDirectives = []Directive{
 	{
 		Name: "node-id", Group: groupCluster,
 		Short: "Unique name of this node in the cluster.",
-		Long:  "If `peers` is set, this directive is required and must match one of its entries. Without `peers`, a node that has no ID generates one at first start and stores it in its data directory. A standalone node is named n1.",
-		kind:  stringKind("id", func(c *Config) *string { return &c.NodeID }, orEmpty(checkID)),
+		Long: "Rarely needed, because a node determines its ID at first start and stores it in its data directory. " +
+			"With `peers`, it selects the entry that equals `raft-announce`, or else the entry that has its `raft-port` and this machine's host name or one of its addresses in `bind`. " +
+			"If there is none, it resolves the listed host names, and finally looks for an ID that equals its host name. " +
+			"The node refuses to start unless exactly one entry matches, or if the matching entry contradicts the stored ID. " +
+			"Without `peers`, a joining node generates an ID and a standalone node is named n1.",
+		kind: stringKind("id", func(c *Config) *string { return &c.NodeID }, orEmpty(checkID)),
 	},
 	{
 		Name: "peers", Group: groupCluster,

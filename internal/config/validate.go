@@ -38,8 +38,8 @@ func (c *Config) validateCluster() error {
 			errs = append(errs, errors.New(`join: cannot be combined with the "peers" directive, which bootstraps a new cluster`))
 		}
 	case len(c.Peers) > 0:
-		if _, ok := c.self(); !ok {
-			errs = append(errs, c.errNotInPeers())
+		if _, ok := c.self(); !ok && c.NodeID != "" {
+			errs = append(errs, fmt.Errorf("node-id: '%s' is not in the peers directive, which lists %s", c.NodeID, c.PeerIDs()))
 		}
 	default:
 		return nil
@@ -54,15 +54,13 @@ func (c *Config) validateCluster() error {
 	return errors.Join(errs...)
 }
 
-func (c *Config) errNotInPeers() error {
+// PeerIDs returns the IDs in the peers directive as a comma-separated list, for use in messages.
+func (c *Config) PeerIDs() string {
 	ids := make([]string, len(c.Peers))
 	for i, p := range c.Peers {
 		ids[i] = p.ID
 	}
-	if c.NodeID == "" {
-		return fmt.Errorf("node-id: must be set to one of the IDs in the peers directive: %s", strings.Join(ids, ", "))
-	}
-	return fmt.Errorf("node-id: '%s' is not in the peers directive, which lists %s", c.NodeID, strings.Join(ids, ", "))
+	return strings.Join(ids, ", ")
 }
 
 // validatePorts rejects duplicate ports, because all listeners share the same addresses.

@@ -12,7 +12,6 @@ import (
 func TestValidate(t *testing.T) {
 	const peers = "peers a=h:1,b=h:2\n"
 	for text, want := range map[string]string{
-		peers + "cluster-secret s":                                     "node-id: must be set to one of the IDs in the peers directive: a, b",
 		peers + "cluster-secret s\nnode-id c":                          "node-id: 'c' is not in the peers directive, which lists a, b",
 		peers + "cluster-secret s\nnode-id a\nraft-port 0":             "raft-port: must not be 0 in a multi-node cluster",
 		peers + "node-id a\ncluster-secret s\njoin h:1\nbind 10.0.0.1": `join: cannot be combined with the "peers" directive`,

@@ -43,7 +43,7 @@ func nodeID(c *config.Config) (string, error) {
 
 var errRedisClusterFiles = errors.New(`"cluster-enabled" is set, but no peers are configured. ` +
 	"Holdfast does not read nodes.conf, so each former Redis Cluster node would start a " +
-	`separate writable cluster. Holdfast keeps all slots in one shard. Set "peers" and "node-id" on ` +
+	`separate writable cluster. Holdfast keeps all slots in one shard. Set "peers" on ` +
 	`every node, or set "node-id" on the first node and "replicaof" on the others. A single node needs ` +
 	`only "node-id". Then import each old primary's data with "holdfast import --from-file"`)
 
@@ -51,6 +51,8 @@ var errRedisClusterFiles = errors.New(`"cluster-enabled" is set, but no peers ar
 // must generate one. It has no side effects.
 func fixedNodeID(c *config.Config) (string, error) {
 	switch id := cmp.Or(c.NodeID, datadir.StoredID(c.Dir)); {
+	case c.NodeID == "" && len(c.Peers) > 0:
+		return registry.FindNodeID(c, id)
 	case id != "" || len(c.Join) > 0 || c.ReplicaOf != "" || needsPeerToBootstrap(c):
 		return id, nil
 	case c.ClusterEnabled:

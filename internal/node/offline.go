@@ -103,12 +103,12 @@ func stoppedOptions(cfg *config.Config, log *slog.Logger) (*datadir.Options, err
 	if err != nil {
 		return nil, err
 	}
-	id, err := nodeID(cfg)
-	if err != nil {
+	own := *cfg // the advertised address depends on the ID
+	if own.NodeID, err = nodeID(cfg); err != nil {
 		return nil, err
 	}
 	c := cluster.Config{
-		NodeID: id, Dir: cfg.Dir, Advertise: cfg.AdvertisedRaft(), Secret: cfg.ClusterSecret, Password: cfg.NodePassword(), Join: cfg.Join,
+		NodeID: own.NodeID, Dir: cfg.Dir, Advertise: own.AdvertisedRaft(), Secret: cfg.ClusterSecret, Password: cfg.NodePassword(), Join: cfg.Join,
 		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
 		Log: cluster.LogConfig{Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
 		// The FSM is used only to verify that the snapshot can be restored.
