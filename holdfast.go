@@ -127,7 +127,8 @@ func (n *Node) VerifyMaster(ctx context.Context) error { return n.instance.Verif
 func (n *Node) Dial(ctx context.Context) (net.Conn, error) { return n.instance.Dial(ctx) }
 
 // Handler returns the HTTP handler of the metrics port, for use in the caller's own server. It
-// serves the status page at /, and /metrics, /healthz, /readyz and /leader.
+// serves the status page at /, and /metrics, /healthz, /readyz and /leader. The handler enforces
+// the metrics-requirepass directive, but TLS and client certificates are up to the caller's server.
 func (n *Node) Handler() http.Handler { return n.instance.Handler() }
 
 // DataAddr returns the first address of the data port, or nil if the port is disabled. If only

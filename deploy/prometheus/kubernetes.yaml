@@ -3,6 +3,8 @@ rule_files: [rules.yaml]
 
 scrape_configs:
   - job_name: holdfast
+    # With metrics-requirepass:
+    # authorization: {credentials_file: /etc/prometheus/holdfast-password}
     kubernetes_sd_configs:
       - role: pod
         selectors: [{role: pod, label: app=holdfast}]

@@ -7,3 +7,8 @@ scrape_configs:
     scrape_interval: 15s
     static_configs:
       - targets: [10.0.0.1:9121, 10.0.0.2:9121, 10.0.0.3:9121]
+    # With metrics-tls:
+    # scheme: https
+    # tls_config: {ca_file: /etc/prometheus/holdfast-ca.crt}
+    # With metrics-requirepass:
+    # authorization: {credentials_file: /etc/prometheus/holdfast-password}

@@ -104,6 +104,7 @@ type Config struct {
 	// Setting either TLSReplication or TLSCluster enables TLS between nodes.
 	TLSReplication, TLSCluster bool
 	MetricsTLS                 bool
+	MetricsRequirePass         string // "" for none
 	EncryptionKeyFile          string // key for encryption at rest, "" for none
 
 	Monitoring Monitoring

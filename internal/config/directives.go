@@ -406,6 +406,14 @@ var processDirectives = []Directive{
 		kind:  portKind(func(c *Config) *int { return &c.MetricsPort }),
 	},
 	{
+		Name: "metrics-requirepass", Group: groupProcess, Mutable: true, Secret: true,
+		Short: "Password for the status page and /metrics.",
+		Long: "Clients send it with HTTP Basic authentication, under any user name, or as a Bearer token. /healthz, /readyz and /leader need no credentials. " +
+			"After ten failed attempts, a client address is limited to one attempt per second and otherwise receives status 429. " +
+			"Enable `metrics-tls` as well, or the password is sent unencrypted.",
+		kind: stringKind("text", func(c *Config) *string { return &c.MetricsRequirePass }, nil),
+	},
+	{
 		Name: "supervised", Group: groupProcess, Default: SupervisedAuto,
 		Short: "Whether to send readiness, watchdog and shutdown notifications to systemd.",
 		Long:  "`auto` sends them if the service has `Type=notify`, as in [deploy/holdfast.service](../../deploy/holdfast.service). `systemd` does the same but logs a warning if the service has a different type.",

@@ -26,6 +26,12 @@ type TLS struct {
 // NodesUseTLS reports whether the connections between nodes use TLS.
 func (c *Config) NodesUseTLS() bool { return c.TLSReplication || c.TLSCluster }
 
+// MetricsNeedCertificate reports whether HTTPS clients of the metrics port must present a
+// certificate. A password replaces that requirement.
+func (c *Config) MetricsNeedCertificate() bool {
+	return c.TLS.AuthClients == AuthYes && c.MetricsRequirePass == ""
+}
+
 // SentinelPortTLS returns the Sentinel port's TLS settings, inheriting unset ones from the data
 // port.
 func (c *Config) SentinelPortTLS() TLS {
@@ -157,7 +163,7 @@ var nodeTLSDirectives = []Directive{
 	{
 		Name: "metrics-tls", Default: "no",
 		Short: "Use TLS on the metrics port.",
-		Long:  "Uses the data port's certificate. With `tls-auth-clients yes`, /metrics and the status page require a client certificate; the health check endpoints do not.",
+		Long:  "Uses the data port's certificate. With `tls-auth-clients yes`, /metrics and the status page require a client certificate unless `metrics-requirepass` is set. The health check endpoints never require one.",
 		kind:  boolKind(func(c *Config) *bool { return &c.MetricsTLS }),
 	},
 }

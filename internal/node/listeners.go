@@ -215,6 +215,7 @@ func (n *Node) httpConfig() adminhttp.Config {
 	return adminhttp.Config{
 		History: n.status.History,
 		Metrics: n.status.Registry(), Status: n.status.Page, TLS: n.metricsTLS(), Ready: n.status.Readable, Leader: n.status.VerifyMaster, Log: n.log,
+		Password: func() string { return n.settings.Config().MetricsRequirePass },
 	}
 }
 
@@ -225,7 +226,7 @@ func (n *Node) metricsTLS() *adminhttp.TLS {
 	}
 	return &adminhttp.TLS{
 		Config:  n.certs.Data.Monitors,
-		Private: func() bool { return n.settings.Config().TLS.AuthClients == config.AuthYes },
+		Private: func() bool { return n.settings.Config().MetricsNeedCertificate() },
 	}
 }
 

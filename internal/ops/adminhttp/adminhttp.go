@@ -22,7 +22,7 @@ import (
 // body. It must be safe for concurrent use and return promptly when ctx is done.
 type Check func(ctx context.Context) error
 
-// Config configures a Server. All fields except TLS are required.
+// Config configures a Server. All fields except TLS and Password are required.
 type Config struct {
 	Metrics prometheus.Gatherer
 	// Status and History return the JSON for the status page and its charts. They must be safe for
@@ -30,6 +30,9 @@ type Config struct {
 	Status, History func(ctx context.Context) []byte
 	// TLS is nil for plain HTTP. Handler ignores it.
 	TLS *TLS
+	// Password returns the password for all paths except the health checks, or "" for none. It must
+	// be safe for concurrent use.
+	Password func() string
 	// Ready checks that the node can serve clients.
 	Ready Check
 	// Leader checks that the node is confirmed as master.
@@ -56,7 +59,7 @@ const (
 	maxScrapes      = 4 // concurrent /metrics requests; additional ones get status 503
 )
 
-// checks lists the health check paths, which never require a client certificate.
+// checks lists the health check paths, which never require credentials.
 var checks = []string{"/healthz", "/readyz", "/leader"}
 
 // Handler returns the handler for all paths. Health checks respond to GET and HEAD with status 200
@@ -72,7 +75,7 @@ func Handler(cfg Config) http.Handler {
 	mux.Handle("GET /healthz", checkHandler(func(context.Context) error { return nil }))
 	mux.Handle("GET /readyz", checkHandler(cfg.Ready))
 	mux.Handle("GET /leader", checkHandler(cfg.Leader))
-	return mux
+	return requirePassword(mux, cfg.Password)
 }
 
 // requireCertificate rejects clients without a certificate whenever the private function returns
