@@ -38,8 +38,8 @@ type Options struct {
 	// "raft-announce" directive.
 	Raft []net.Listener
 
-	// Logger receives the node's log. If it is nil, nothing is logged. The logfile and loglevel
-	// directives have no effect.
+	// Logger receives the node's log. If it is nil, nothing is logged. The logfile, loglevel
+	// and log-format directives have no effect.
 	Logger *slog.Logger
 }
 

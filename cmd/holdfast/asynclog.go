@@ -13,7 +13,8 @@ import (
 // were dropped. Only Write is safe for concurrent use.
 type asyncWriter struct {
 	out     io.Writer
-	queue   chan []byte // a nil line tells run to exit
+	direct  *slog.Logger // writes to out, bypassing the queue
+	queue   chan []byte  // a nil line tells run to exit
 	dropped atomic.Int64
 	done    chan struct{}
 }
@@ -23,8 +24,8 @@ const (
 	flushTimeout = 2 * time.Second // how long close waits for queued lines to be written
 )
 
-func newAsyncWriter(out io.Writer) *asyncWriter {
-	w := &asyncWriter{out: out, queue: make(chan []byte, maxLines), done: make(chan struct{})}
+func newAsyncWriter(out io.Writer, direct *slog.Logger) *asyncWriter {
+	w := &asyncWriter{out: out, direct: direct, queue: make(chan []byte, maxLines), done: make(chan struct{})}
 	go w.run() // exits after close; if out is blocked, runs until the process exits
 	return w
 }
@@ -47,7 +48,7 @@ func (w *asyncWriter) run() {
 		}
 		_, _ = w.out.Write(line) // there is nowhere to report the error
 		if n := w.dropped.Swap(0); n > 0 {
-			slog.New(slog.NewTextHandler(w.out, nil)).Warn("dropped log lines because the output was blocked", "lines", n)
+			w.direct.Warn("dropped log lines because the output was blocked", "lines", n)
 		}
 	}
 }

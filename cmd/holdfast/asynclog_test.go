@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 )
@@ -28,7 +29,7 @@ func (s *blockedWriter) Write(line []byte) (int, error) {
 func TestLoggingDoesNotBlock(t *testing.T) {
 	const extra = 10
 	out := &blockedWriter{started: make(chan struct{}, 1), resume: make(chan struct{})}
-	l := newAsyncWriter(out)
+	l := newAsyncWriter(out, slog.New(slog.NewTextHandler(out, nil)))
 	write := func(i int) {
 		if n, err := fmt.Fprintf(l, "line %d", i); n == 0 || err != nil {
 			t.Error(n, err)

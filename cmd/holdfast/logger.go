@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -22,11 +23,27 @@ func newLogger(cfg *config.Config, stderr io.Writer) (logger *slog.Logger, done 
 	}
 	cfg.Verbosity = new(slog.LevelVar)
 	cfg.Verbosity.Set(config.SlogLevel(cfg.LogLevel))
-	l := newAsyncWriter(out)
+	l := newAsyncWriter(out, slog.New(newLogHandler(cfg, out)))
 	done = func() {
 		if l.close() {
 			closeFile()
 		}
 	}
-	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: cfg.Verbosity})), done, nil
+	return slog.New(newLogHandler(cfg, l)), done, nil
+}
+
+func newLogHandler(cfg *config.Config, out io.Writer) slog.Handler {
+	if cfg.LogFormat == config.LogFormatJSON {
+		return slog.NewJSONHandler(out, &slog.HandlerOptions{Level: cfg.Verbosity, ReplaceAttr: formatAsText})
+	}
+	return slog.NewTextHandler(out, &slog.HandlerOptions{Level: cfg.Verbosity})
+}
+
+// formatAsText gives durations and composite values the same form as in the text format. The JSON
+// encoder would drop units and ignore String methods.
+func formatAsText(_ []string, a slog.Attr) slog.Attr {
+	if kind := a.Value.Kind(); kind == slog.KindDuration || kind == slog.KindAny {
+		a.Value = slog.StringValue(fmt.Sprintf("%+v", a.Value.Any()))
+	}
+	return a
 }

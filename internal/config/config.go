@@ -7,6 +7,7 @@ package config
 import (
 	"cmp"
 	"log/slog"
+	"path/filepath"
 	"time"
 )
 
@@ -125,6 +126,7 @@ type Config struct {
 	Daemonize   bool
 	PidFile     string // "" for none
 	LogLevel    string
+	LogFormat   string
 	LogFile     string // "" for standard error
 
 	// Verbosity, if not nil, is the process logger's level, which Settings keeps in sync with
@@ -158,6 +160,9 @@ const (
 	LogStoreWAL  = "wal"
 	LogStoreBolt = "boltdb"
 )
+
+// LogFormatJSON is the value of log-format that selects JSON. All others select key=value pairs.
+const LogFormatJSON = "json"
 
 // The values of enable-debug-command.
 const (
@@ -235,6 +240,18 @@ func SlogLevel(loglevel string) slog.Level {
 // not set. It prefers masterauth, because Redis replicas authenticate with that password, so it is
 // the same on all nodes.
 func (c *Config) NodePassword() string { return cmp.Or(c.MasterAuth, c.RequirePass) }
+
+// AbsoluteFiles returns the absolute paths of the files that configure the data port and the
+// Sentinel port, as reported by INFO. A path is "" if there is no such file.
+func (c *Config) AbsoluteFiles() (data, sentinel string) {
+	absolute := func(path string) string {
+		if abs, err := filepath.Abs(path); err == nil && path != "" {
+			return abs
+		}
+		return path
+	}
+	return absolute(c.File), absolute(cmp.Or(c.SentinelConfig, c.File))
+}
 
 // CommitTimeout returns how long a node waits for its own log entries to be committed.
 func (c *Config) CommitTimeout() time.Duration {

@@ -436,6 +436,12 @@ var processDirectives = []Directive{
 		kind:  enumKind(func(c *Config) *string { return &c.LogLevel }, "debug", "verbose", "notice", "warning", "nothing"),
 	},
 	{
+		Name: "log-format", Group: groupProcess, Default: "legacy",
+		Short: "Format of log lines.",
+		Long:  "`json` writes one object per line, with the keys `time`, `level` and `msg` followed by the message's fields. `legacy` and `logfmt` both write the same fields as key=value pairs.",
+		kind:  enumKind(func(c *Config) *string { return &c.LogFormat }, "legacy", "logfmt", LogFormatJSON),
+	},
+	{
 		Name: "logfile", Group: groupProcess,
 		Short: "File to append the log to.",
 		Long:  "Defaults to standard error.",

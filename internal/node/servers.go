@@ -70,9 +70,10 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 		Version: n.version, RedisVersion: command.RedisVersion, Supervised: n.supervisor,
 		RunID: n.members.Self().RunID, NodeID: n.members.Self().ID, Port: cmp.Or(cfg.Port, cfg.TLS.Port),
 	}
-	self.ClusterPort = cmp.Or(cfg.ClusterPorts())
+	dataFile, sentinelFile := cfg.AbsoluteFiles()
+	self.ClusterPort, self.ConfigFile = cmp.Or(cfg.ClusterPorts()), dataFile
 	n.data = respserver.New(n.dataPortConfig(cfg, data, self, dataTuning))
-	self.Port = cmp.Or(cfg.SentinelPort, cfg.SentinelTLS.Port)
+	self.Port, self.ConfigFile = cmp.Or(cfg.SentinelPort, cfg.SentinelTLS.Port), sentinelFile
 	port := respserver.Config{
 		Table:    sentinel,
 		Identity: self,
