@@ -239,6 +239,9 @@ because it may include writes that were never acknowledged if the node lost cont
 `
 
 func (c *backupCall) saveRunning(ctx context.Context, w *backup.Writer) error {
+	if err := c.server.configure(c.prog); err != nil {
+		return err
+	}
 	conn, err := c.server.dial(ctx, c.prog.environ)
 	if err != nil {
 		return err

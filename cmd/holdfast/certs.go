@@ -18,8 +18,6 @@ const (
 	day = 24 * time.Hour
 	// certDays is the longest validity that most clients accept from a private CA.
 	certDays = 825
-	// installDir is the destination directory in the printed installation instructions.
-	installDir = "/etc/holdfast"
 )
 
 type certsOptions struct {
@@ -139,10 +137,11 @@ func printIssued(out io.Writer, authority *pki.Authority, list []pki.Issued, fre
 	if previous := authority.Previous(); previous != "" {
 		fmt.Fprintf(out, "\nThe previous CA is still trusted. After installing all the new files, delete\n%s.* and run this command again to stop trusting it.\n", strings.TrimSuffix(previous, ".crt"))
 	}
-	fmt.Fprint(out, "\nCopy each node's files to its machine, and make tls.key readable only by the holdfast user:\n")
+	fmt.Fprint(out, "\nInstall each node's files so that only root and the holdfast user can read them:\n")
 	for _, c := range list {
 		if c.Node {
-			fmt.Fprintf(out, "  scp %s/* %s:%s/\n", c.Dir, c.Addresses[0], installDir)
+			fmt.Fprintf(out, "  for f in %s %s %s; do ssh %s sudo install -m 640 -g holdfast /dev/stdin %s/$f < %s/$f; done\n",
+				pki.AuthorityFile, pki.CertFile, pki.KeyFile, c.Addresses[0], installDir, c.Dir)
 		}
 	}
 	if fresh {
@@ -157,6 +156,8 @@ func printTLSSetup(out io.Writer, list []pki.Issued) {
 	for _, line := range tlsOnlyDirectives {
 		fmt.Fprintf(out, "  %s\n", line)
 	}
+	fmt.Fprint(out, "\nA certificate does not restrict what a client may do. Also require a login on the data port (user),\n"+
+		"the Sentinel port (sentinel-acl-user) and the metrics port (metrics-requirepass); see guides/secure.md\nin the documentation.\n")
 	host := "HOST"
 	if at := slices.IndexFunc(list, func(c pki.Issued) bool { return c.Node }); at >= 0 {
 		host = list[at].Addresses[0]
@@ -175,6 +176,7 @@ var tlsOnlyDirectives = []string{
 	"sentinel-port 0",
 	"sentinel-tls-port 26379",
 	"tls-replication yes",
+	"metrics-tls yes",
 	"tls-cert-file " + installDir + "/" + pki.CertFile,
 	"tls-key-file " + installDir + "/" + pki.KeyFile,
 	"tls-ca-cert-file " + installDir + "/" + pki.AuthorityFile,

@@ -17,7 +17,7 @@ func TestCertsIssuesAndRenews(t *testing.T) {
 	if o.code != exitOK || o.cfg != nil {
 		t.Fatalf("got exit code %d: %s", o.code, o.stderr)
 	}
-	for _, want := range []string{"10.0.0.1 n1.example\n", "scp " + dir + "/n2/* 10.0.0.2:", "--cacert " + dir + "/app/ca.crt", "keep it off the nodes"} {
+	for _, want := range []string{"10.0.0.1 n1.example\n", "/etc/holdfast/$f < " + dir + "/n2/$f", "--cacert " + dir + "/app/ca.crt", "keep it off the nodes"} {
 		if !strings.Contains(o.stdout, want) {
 			t.Errorf("output is missing %q:\n%s", want, o.stdout)
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/security/certs"
 )
 
 // server holds the flags for connecting to a running node. Flag names follow redis-cli where
@@ -25,25 +27,30 @@ type server struct {
 	tls, insecure     bool
 	caCert, cert, key string // file paths
 	name              string // TLS server name; "" for the host in addr
+	configFile        string
+
+	// These fields are set by configure.
+	node      localNode
+	password  string
+	nodeCerts *certs.Reloader // nil unless the connection uses the local node's TLS files
 }
 
 // connectionHelp is appended to the help text of commands that connect to a node.
 const connectionHelp = `
 
-The password is read from REDISCLI_AUTH or, if that is unset, HOLDFAST_REQUIREPASS.`
+Without --server, the address, TLS files and login come from the local node's
+configuration: --config (or ` + installDir + "/" + configFileName + `) and HOLDFAST_* variables.
+With --server, a config file is read only if --config names it. Flags take precedence,
+as does a password in REDISCLI_AUTH. HOLDFAST_REQUIREPASS is the fallback password.`
 
 const (
-	defaultServer = "127.0.0.1:6379"
 	defaultPort   = "6379"
 	maxReplyBytes = 80 << 20 // the largest replies contain log entries
 )
 
-// passwordVars are the environment variables that supply the password, in order of precedence.
-// Thanks to the second one, commands need no extra setup when run in a node's environment.
-var passwordVars = [...]string{"REDISCLI_AUTH", config.EnvName("requirepass")}
-
 func (s *server) addFlags(set *pflag.FlagSet) {
-	set.StringVar(&s.addr, "server", defaultServer, "`HOST:PORT` of any node's data port")
+	set.StringVar(&s.addr, "server", "", "`HOST:PORT` of any node's data port (default: the local node)")
+	set.StringVar(&s.configFile, "config", "", "read the connection settings from a node's config `FILE`")
 	set.StringVar(&s.user, "user", "", "authenticate as the ACL user `NAME`")
 	set.BoolVar(&s.tls, "tls", false, "connect with TLS")
 	set.StringVar(&s.caCert, "cacert", "", "TLS CA certificate `FILE` (default: system roots)")
@@ -55,10 +62,15 @@ func (s *server) addFlags(set *pflag.FlagSet) {
 
 // attach adds the connection flags to cmd and sets run as its action. The command takes no
 // arguments.
-func (s *server) attach(cmd *cobra.Command, run func(ctx context.Context) error) *cobra.Command {
+func (s *server) attach(p program, cmd *cobra.Command, run func(ctx context.Context) error) *cobra.Command {
 	cmd.Long += connectionHelp
 	cmd.Args = noArgs
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return run(cmd.Context()) }
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := s.configure(p); err != nil {
+			return err
+		}
+		return run(cmd.Context())
+	}
 	cmd.Flags().SortFlags = false
 	s.addFlags(cmd.Flags())
 	return cmd
@@ -74,7 +86,8 @@ func (s *server) dial(ctx context.Context, environ []string) (*connection, error
 		DialContext(ctx context.Context, network, addr string) (net.Conn, error)
 	} = new(net.Dialer)
 	if s.tls {
-		secure, err := s.tlsConfig()
+		host, _, _ := net.SplitHostPort(addr) // an invalid address fails below
+		secure, err := s.tlsConfig(host)
 		if err != nil {
 			return nil, err
 		}
@@ -82,9 +95,9 @@ func (s *server) dial(ctx context.Context, environ []string) (*connection, error
 	}
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return nil, withRemedy(err, s.tls)
+		return nil, s.node.explain(withRemedy(err, s.tls))
 	}
-	c := &connection{conn, bufio.NewReader(conn), s.tls}
+	c := &connection{conn, bufio.NewReader(conn), s.tls, s.node}
 	if err := s.login(ctx, c, environ); err != nil {
 		_ = c.Close() // the login error takes precedence
 		return nil, err
@@ -92,8 +105,11 @@ func (s *server) dial(ctx context.Context, environ []string) (*connection, error
 	return c, nil
 }
 
-func (s *server) tlsConfig() (*tls.Config, error) {
+func (s *server) tlsConfig(host string) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: s.name, InsecureSkipVerify: s.insecure} //nolint:gosec // only with --insecure
+	if s.nodeCerts != nil {
+		c = s.nodeTLSConfig(host)
+	}
 	if s.caCert != "" {
 		text, err := os.ReadFile(s.caCert)
 		if err != nil {
@@ -109,16 +125,13 @@ func (s *server) tlsConfig() (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.Certificates = []tls.Certificate{pair}
+		c.Certificates, c.GetClientCertificate = []tls.Certificate{pair}, nil
 	}
 	return c, nil
 }
 
 func (s *server) login(ctx context.Context, c *connection, environ []string) error {
-	password := ""
-	for _, name := range passwordVars {
-		password = cmp.Or(password, lookup(environ, name))
-	}
+	password := cmp.Or(lookup(environ, "REDISCLI_AUTH"), s.password, lookup(environ, config.EnvName("requirepass")))
 	if password == "" && s.user == "" {
 		return nil
 	}
@@ -134,6 +147,7 @@ type connection struct {
 	net.Conn
 	in     *bufio.Reader
 	secure bool // whether the connection uses TLS
+	node   localNode
 }
 
 // do sends a command and returns the reply. An error reply is returned as a resp.Error. Canceling
@@ -147,9 +161,18 @@ func (c *connection) do(ctx context.Context, args ...string) (resp.Value, error)
 	reply, err := resp.ReadReply(c.in, maxReplyBytes)
 	switch {
 	case err != nil:
-		return resp.None, cmp.Or(ctx.Err(), withRemedy(err, c.secure))
+		return resp.None, cmp.Or(ctx.Err(), c.withRemedy(err))
 	case reply.IsError():
-		return resp.None, withRemedy(resp.Error(reply.Bytes()), c.secure)
+		return resp.None, c.withRemedy(resp.Error(reply.Bytes()))
 	}
 	return reply, nil
+}
+
+// withRemedy adds advice to errors that are caused by the connection settings.
+func (c *connection) withRemedy(err error) error {
+	err = withRemedy(err, c.secure)
+	if _, known := errors.AsType[remedyError](err); known {
+		return c.node.explain(err)
+	}
+	return err
 }

@@ -76,23 +76,31 @@ func completeDirectives(_ *cobra.Command, _ []string, typed string) (list []cobr
 // loadConfig loads the configuration from the environment and from args, whose syntax is given by
 // directiveArgs.
 func (p program) loadConfig(args []string) (*config.Config, error) {
-	files, flags, err := config.Args(args)
+	file, flags, err := parseDirectiveArgs(args)
 	if err != nil {
-		return nil, usageError{err}
-	}
-	if len(files) > 1 {
-		return nil, usagef("expected at most one config file; directives start with two dashes, as in --port 6379")
+		return nil, err
 	}
 	src := p.baseSources()
-	src.Flags = flags
-	if len(files) == 1 {
-		src.File = files[0]
-	}
+	src.File, src.Flags = file, flags
 	cfg, err := config.Load(src)
 	if err != nil {
 		return nil, usageError{err}
 	}
 	return cfg, nil
+}
+
+// parseDirectiveArgs splits args into the config file ("" if there is none) and the directives.
+func parseDirectiveArgs(args []string) (file string, flags []config.Setting, err error) {
+	files, flags, err := config.Args(args)
+	switch {
+	case err != nil:
+		return "", nil, usageError{err}
+	case len(files) > 1:
+		return "", nil, usagef("expected at most one config file; directives start with two dashes, as in --port 6379")
+	case len(files) == 1:
+		file = files[0]
+	}
+	return file, flags, nil
 }
 
 // baseSources returns the configuration sources that do not depend on the arguments.

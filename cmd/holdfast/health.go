@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -20,24 +21,33 @@ import (
 const healthTimeout = 3 * time.Second
 
 func (p program) healthcheckCommand() *cobra.Command {
-	return withDirectives(&cobra.Command{
+	var file string
+	cmd := withDirectives(&cobra.Command{
 		Use:   "healthcheck " + directiveArgs,
 		Short: "Check whether the local node is healthy",
 		Long: `Query /healthz on the local node's metrics port, which is taken from the node's
-config file, environment and directives. The exit code is 1 if the node is unhealthy.
-A node that is running but not ready counts as healthy, because a restart would not help.`,
+config file (by default ` + installDir + "/" + configFileName + `), environment and directives.
+The exit code is 1 if the node is unhealthy. A node that is running but not ready
+counts as healthy, because a restart would not help.`,
 		Example: `  holdfast healthcheck
   holdfast healthcheck /etc/holdfast/holdfast.conf`,
-	}, p.healthcheck)
+	}, func(ctx context.Context, args []string) error { return p.healthcheck(ctx, file, args) })
+	cmd.Flags().StringVar(&file, "config", "", "the node's config `FILE`")
+	return cmd
 }
 
-func (p program) healthcheck(ctx context.Context, args []string) error {
-	cfg, err := p.loadConfig(args)
+func (p program) healthcheck(ctx context.Context, file string, args []string) error {
+	named, flags, err := parseDirectiveArgs(args)
 	if err != nil {
 		return err
 	}
+	local, err := p.loadLocalNode(cmp.Or(file, named), flags)
+	if err != nil {
+		return err
+	}
+	cfg := local.cfg
 	if err := checkEndpoint(ctx, cfg, "/healthz"); err != nil {
-		return fmt.Errorf("not healthy: %w", err)
+		return fmt.Errorf("not healthy: %w", local.explain(err))
 	}
 	if err := checkEndpoint(ctx, cfg, "/readyz"); err != nil {
 		fmt.Fprintf(p.stdout, "healthy, but not ready: %v\n", err)

@@ -50,7 +50,7 @@ success, 1 on failure and 2 for invalid arguments.`,
 	set.StringVar(&o.path, "from-file", "", "`PATH` of the RDB file, AOF file or AOF directory")
 	set.BoolVar(&o.replace, "replace", false, "import into a non-empty cluster, overwriting existing keys")
 	set.BoolVar(&o.acceptLoss, "accept-loss", false, "skip keys that cannot be imported")
-	return o.server.attach(cmd, func(ctx context.Context) error {
+	return o.server.attach(p, cmd, func(ctx context.Context) error {
 		if o.path == "" {
 			return usagef("--from-file or a subcommand is required")
 		}

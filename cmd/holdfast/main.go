@@ -21,17 +21,18 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	context.AfterFunc(ctx, stop) // a second signal kills the process immediately
 	p := program{
-		args:    os.Args[1:],
-		environ: os.Environ(),
-		version: version,
-		stdin:   os.Stdin,
-		stdout:  os.Stdout,
-		stderr:  os.Stderr,
-		serve:   nodeRunner{environ: os.Environ()}.run,
-		recover: node.Recover,
-		rekey:   node.Rekey,
-		export:  node.Export,
-		restore: node.Restore,
+		args:       os.Args[1:],
+		environ:    os.Environ(),
+		version:    version,
+		installDir: installDir,
+		stdin:      os.Stdin,
+		stdout:     os.Stdout,
+		stderr:     os.Stderr,
+		serve:      nodeRunner{environ: os.Environ()}.run,
+		recover:    node.Recover,
+		rekey:      node.Rekey,
+		export:     node.Export,
+		restore:    node.Restore,
 	}
 	os.Exit(p.run(ctx))
 }

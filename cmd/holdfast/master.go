@@ -15,7 +15,7 @@ import (
 // sendToMaster configures cmd to send one request to the master and print the reply.
 func (p program) sendToMaster(cmd *cobra.Command, build func() (request []string, err error)) *cobra.Command {
 	var s server
-	return s.attach(cmd, func(ctx context.Context) error {
+	return s.attach(p, cmd, func(ctx context.Context) error {
 		request, err := build()
 		if err != nil {
 			return err

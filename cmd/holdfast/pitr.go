@@ -119,10 +119,10 @@ type restoreOptions struct {
 const restoreHelp = `Restore keys as of TIME from a stopped node's data directory, a copy of it, or a
 backup location. The source is not modified.
 
-With --server, the keys affected by the mistake are written back to a running cluster.
-Otherwise, a data directory for a new cluster is created at --dir; this mode also
-accepts the new node's config file and directives. After losing all nodes, use
-"--at latest" to restore the newest backup.
+With --server or --config, the keys affected by the mistake are written back to a
+running cluster. Otherwise, a data directory for a new cluster is created at --dir;
+this mode also accepts the new node's config file and directives as arguments. After
+losing all nodes, use "--at latest" to restore the newest backup.
 
 Name the mistake with --undo; without it, restore lists the commands to choose from.
 Any other command after TIME may be a logout, so a key is withheld if such a command
@@ -144,9 +144,9 @@ func (p program) restoreCommand() *cobra.Command {
 		"allow a gap between SOURCE and the cluster log;\nlogouts in the gap are undone (--server only)")
 	online.StringVar(&o.keyFile, "encryption-key-file", "", "decrypt the data directory with the key in `FILE`")
 	o.server.addFlags(online)
-	online.Lookup("server").DefValue = "" // --server selects the mode, so do not show a default
+	online.Lookup("server").Usage = "`HOST:PORT` of any node's data port" // it selects the mode, so it has no default
 	cmd := withDirectives(&cobra.Command{
-		Use:   "restore --from SOURCE --at TIME (--server HOST:PORT | --dir NEW) [flags]",
+		Use:   "restore --from SOURCE --at TIME (--server HOST:PORT | --config FILE | --dir NEW) [flags]",
 		Short: "Restore keys to their state at a point in time",
 		Long:  restoreHelp + connectionHelp,
 		Example: `  holdfast restore --from /backups --at 2026-12-17T20:14:03Z --server 10.0.0.2:6379 \
@@ -160,7 +160,7 @@ func (p program) restoreCommand() *cobra.Command {
 	// flags in --server mode but directives in --dir mode.
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		flags, run := offline, p.restoreOffline
-		if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg+"=", "--server=") }) {
+		if slices.ContainsFunc(args, selectsRunningCluster) {
 			flags, run = online, p.restoreOnline
 		}
 		rest, err := parseOwnFlags(newFlagSet(common, flags), args)
@@ -173,6 +173,11 @@ func (p program) restoreCommand() *cobra.Command {
 		return err
 	}
 	return cmd
+}
+
+func selectsRunningCluster(arg string) bool {
+	name, _, _ := strings.Cut(arg, "=")
+	return name == "--server" || name == "--config"
 }
 
 var errMissingFrom = errors.New("--from must name a stopped node's data directory or a backup location")
@@ -192,10 +197,13 @@ func (p program) restoreOffline(ctx context.Context, o *restoreOptions, args []s
 // restoreOnline writes keys to a running cluster over client connections.
 func (p program) restoreOnline(ctx context.Context, o *restoreOptions, args []string) (report string, err error) {
 	if len(args) > 0 {
-		return "", usagef("unknown flag or argument; --server cannot be combined with config files, directives, --with-system or --ignore-later")
+		return "", usagef("unknown flag or argument; --server and --config cannot be combined with a FILE argument, directives, --with-system or --ignore-later")
 	}
 	if o.target.Dir == "" {
 		return "", usageError{errMissingFrom}
+	}
+	if err := o.server.configure(p); err != nil {
+		return "", err
 	}
 	cfg := config.Default()
 	cfg.EncryptionKeyFile = o.keyFile

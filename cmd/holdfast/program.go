@@ -23,9 +23,11 @@ type program struct {
 	args    []string // os.Args[1:]
 	environ []string
 	version string
-	stdin   io.Reader
-	stdout  io.Writer
-	stderr  io.Writer
+	// installDir contains the installed config and secrets files. It is "" if there are none.
+	installDir string
+	stdin      io.Reader
+	stdout     io.Writer
+	stderr     io.Writer
 	// serve runs a node until ctx is done or the node fails.
 	serve func(ctx context.Context, cfg *config.Config, logger *slog.Logger, version string) error
 	// recover turns a node into a single-node cluster. The accept argument must match the node's

@@ -19,7 +19,8 @@ func (p program) standbyCommand() *cobra.Command {
 		Use:   "standby",
 		Short: "Set up, monitor or promote a standby cluster",
 		Long: `Replicate a primary cluster to a standby cluster, usually in another data center,
-and fail over to the standby. Each command acts on the cluster that --server names.`,
+and fail over to the standby. Each command acts on the local node's cluster, or on the
+cluster that --server names.`,
 		Example: `  holdfast standby start --from 10.0.0.1:6379 --server 10.1.0.1:6379
   holdfast standby promote --server 10.1.0.1:6379`,
 	}, p.standbyStartCommand(), p.sendToMaster(&cobra.Command{
@@ -117,7 +118,7 @@ users or clock skew. If the primary is unreachable, the last recorded result app
 	}
 	cmd.Flags().Int64Var(&o.maxLoss, "accept-loss", -1, "accept losing up to `SECONDS` of writes; -1 prompts")
 	cmd.Flags().BoolVar(&o.ignorePreflight, "ignore-preflight", false, ignorePreflightUsage)
-	return o.attach(cmd, func(ctx context.Context) error {
+	return o.attach(p, cmd, func(ctx context.Context) error {
 		reply, err := o.doOnMaster(ctx, p.environ, o.request()...)
 		if replyErr, ok := errors.AsType[resp.Error](err); ok && strings.HasPrefix(string(replyErr), noSource) {
 			reply, err = p.forcePromote(ctx, &o, replyErr)

@@ -35,13 +35,14 @@ Exit codes:
   0  the cluster is healthy
   1  the cluster needs attention
   2  there is no master, the master rejects writes, or the server does not respond`,
-		Example: `  holdfast status --server 10.0.0.1:6379
+		Example: `  holdfast status
+  holdfast status --server 10.0.0.1:6379
   holdfast status --watch
-  holdfast status --json --tls --cacert ca.crt --cert tls.crt --key tls.key`,
+  holdfast status --server 10.0.0.1 --json --tls --cacert ca.crt --cert tls.crt --key tls.key`,
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print machine-readable JSON")
 	cmd.Flags().BoolVar(&watch, "watch", false, "refresh every two seconds until interrupted")
-	return s.attach(cmd, func(ctx context.Context) error {
+	return s.attach(p, cmd, func(ctx context.Context) error {
 		for {
 			text, level := p.pollStatus(ctx, &s, asJSON)
 			if watch && !asJSON {
@@ -63,7 +64,7 @@ func (p program) pollStatus(ctx context.Context, s *server, asJSON bool) (text s
 	case err != nil:
 		c = &status.Cluster{Verdict: status.Verdict{Level: status.NoService, Advice: "Cannot get the cluster status from " + s.addr + ": " + err.Error()}}
 		if _, known := errors.AsType[remedyError](err); !known {
-			c.Verdict.Advice = strings.TrimSuffix(c.Verdict.Advice, ".") + ". Try another node with --server HOST:PORT."
+			c.Verdict.Advice = strings.TrimSuffix(c.Verdict.Advice, ".") + ". Try another node with " + s.otherNodeFlags() + "."
 		}
 	case c.ID != "" && !c.Quorum:
 		if other := p.statusFromPeers(ctx, s, c); other != nil {

@@ -65,15 +65,7 @@ func Warnings(c *config.Config) (warnings []string) {
 // withoutChannelRules returns the names of the enabled users whose rules do not mention channels.
 // It reads the same sources as readUsers and leaves error reporting to that function.
 func withoutChannelRules(lines [][]string, path string) (names []string) {
-	if path != "" {
-		text, _ := os.ReadFile(path) //nolint:gosec // path from the configuration
-		lines = nil
-		for line := range strings.Lines(string(text)) {
-			if args := strings.Fields(line); len(args) > 1 {
-				lines = append(lines, args[1:])
-			}
-		}
-	}
+	lines, _ = ruleLines(lines, path)
 	for _, args := range lines {
 		u, err := acl.ParseLine(append([]string{"user"}, args...), false)
 		if err == nil && u.Enabled() && !acl.MentionsChannels(args[1:]) {
@@ -81,6 +73,22 @@ func withoutChannelRules(lines [][]string, path string) (names []string) {
 		}
 	}
 	return names
+}
+
+// ruleLines returns the unparsed users in the file at path or, if path is empty, lines. Each is a
+// user name followed by rules.
+func ruleLines(lines [][]string, path string) ([][]string, error) {
+	if path == "" {
+		return lines, nil
+	}
+	text, err := os.ReadFile(path) //nolint:gosec // path from the configuration
+	lines = nil
+	for line := range strings.Lines(string(text)) {
+		if args := strings.Fields(line); len(args) > 1 && args[0] == "user" {
+			lines = append(lines, args[1:])
+		}
+	}
+	return lines, err
 }
 
 // readUsers parses users from the file at path or, if path is empty, from lines. Each line is a

@@ -89,6 +89,18 @@ func (k *Reloader) Replica(host string) *tls.Config {
 	return c
 }
 
+// Name returns a host name or IP address for which the server certificate is valid, or "" if the
+// certificate lists none.
+func (k *Reloader) Name() string {
+	switch leaf := k.current.Load().server.Leaf; {
+	case len(leaf.IPAddresses) > 0:
+		return leaf.IPAddresses[0].String()
+	case len(leaf.DNSNames) > 0:
+		return leaf.DNSNames[0]
+	}
+	return ""
+}
+
 // maxAdvertisedCAs limits the number of CAs that a dialer lists in ALPN. A cluster normally has one
 // or two.
 const maxAdvertisedCAs = 32
