@@ -7,7 +7,8 @@
 #
 # Applications on the "holdfast" network use the Sentinel addresses n1:26379, n2:26379 and
 # n3:26379 with the master name "mymaster". The nodes have static IP addresses, because some
-# clients reject a master whose address differs from the one that Sentinel reported.
+# clients reject a master whose address differs from the one that Sentinel reported. Each node
+# finds its ID in HOLDFAST_PEERS by its address.
 name: holdfast
 
 x-node: &node
@@ -19,35 +20,26 @@ x-node: &node
   stop_grace_period: 15s
   ulimits:
     nofile: 65536
-
-x-environment: &environment
-  HOLDFAST_PEERS: n1=172.30.63.11:16379,n2=172.30.63.12:16379,n3=172.30.63.13:16379
-  HOLDFAST_CLUSTER_SECRET: ${HOLDFAST_CLUSTER_SECRET:?generate one with "openssl rand -hex 24"}
-  HOLDFAST_REQUIREPASS: ${HOLDFAST_REQUIREPASS:?set a password for the data port}
-  HOLDFAST_SENTINEL_REQUIREPASS: ${HOLDFAST_SENTINEL_REQUIREPASS:-}
+  environment:
+    HOLDFAST_PEERS: n1=172.30.63.11:16379,n2=172.30.63.12:16379,n3=172.30.63.13:16379
+    HOLDFAST_CLUSTER_SECRET: ${HOLDFAST_CLUSTER_SECRET:?generate one with "openssl rand -hex 24"}
+    HOLDFAST_REQUIREPASS: ${HOLDFAST_REQUIREPASS:?set a password for the data port}
+    HOLDFAST_SENTINEL_REQUIREPASS: ${HOLDFAST_SENTINEL_REQUIREPASS:-}
+    HOLDFAST_METRICS_REQUIREPASS: ${HOLDFAST_METRICS_REQUIREPASS:-}
 
 services:
   n1:
     <<: *node
-    environment:
-      <<: *environment
-      HOLDFAST_NODE_ID: n1
     volumes: ["n1:/data"]
     networks:
       holdfast: {ipv4_address: 172.30.63.11}
   n2:
     <<: *node
-    environment:
-      <<: *environment
-      HOLDFAST_NODE_ID: n2
     volumes: ["n2:/data"]
     networks:
       holdfast: {ipv4_address: 172.30.63.12}
   n3:
     <<: *node
-    environment:
-      <<: *environment
-      HOLDFAST_NODE_ID: n3
     volumes: ["n3:/data"]
     networks:
       holdfast: {ipv4_address: 172.30.63.13}
