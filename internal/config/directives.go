@@ -310,7 +310,7 @@ var clusterDirectives = []Directive{
 		Name: "cluster-secret", Group: groupCluster, Secret: true, Hidden: true,
 		Short: "Shared secret that nodes use to authenticate each other.",
 		Long: "Must be the same on every node. If unset, it is derived from `masterauth`, or else from `requirepass`, which must then be the same on every node. " +
-			"A node stores the secret in its data directory and reuses it after a restart; to change it with RAFT SECRET, see [Rotate the cluster secret](../guides/secure.md#rotate-the-cluster-secret). " +
+			"A node stores the secret in its data directory and reuses it after a restart; to change it with RAFT SECRET, see [the security guide](../guides/secure.md#rotate-the-cluster-secret). " +
 			"The secret does not encrypt traffic, so use TLS or keep the Raft port on a trusted network. " +
 			"Set it in a file or the environment, because flags are visible to all local users.",
 		kind: stringKind("text", func(c *Config) *string { return &c.ClusterSecret }, nil),
@@ -396,7 +396,7 @@ var processDirectives = []Directive{
 		Short: "Key file for encrypting the data directory.",
 		Long: "The file must contain 32 random bytes, either raw or encoded as base64 or hex. If the key is lost, the node cannot start and its data is unrecoverable, so keep a copy elsewhere. " +
 			"Each node can have its own key. " +
-			"Use `holdfast rekey` on a stopped node to change the key, or to encrypt or decrypt existing files; see [Encrypt data at rest](../guides/secure.md#encrypt-data-at-rest).",
+			"Use `holdfast rekey` on a stopped node to change the key, or to encrypt or decrypt existing files; see [the security guide](../guides/secure.md#encrypt-data-at-rest).",
 		kind: pathKind(func(c *Config) *string { return &c.EncryptionKeyFile }),
 	},
 	{

@@ -148,10 +148,10 @@ func TestTableIsComplete(t *testing.T) {
 // The table contains exactly the released directives.
 func TestReleasedDirectives(t *testing.T) {
 	const names = `port bind dir requirepass maxclients timeout tcp-keepalive databases proto-max-bulk-len client-query-buffer-limit
-		client-output-buffer-limit replica-announce-ip replica-announce-port loglevel logfile protected-mode enable-debug-command
+		client-output-buffer-limit replica-announce-ip replica-announce-port loglevel log-format logfile protected-mode enable-debug-command
 		node-id peers join sentinel-port sentinel-requirepass sentinel-announce-ip sentinel-announce-port
 		sentinel-resolve-hostnames sentinel-announce-hostnames master-name raft-port raft-announce
-		metrics-port unixsocket unixsocketperm supervised cluster-secret election-timeout max-entry-bytes read-mode replica-mode replica-priority handover-hold log-store
+		metrics-port metrics-requirepass unixsocket unixsocketperm supervised cluster-secret election-timeout max-entry-bytes read-mode replica-mode replica-priority handover-hold log-store
 		digest-every log-keep backup-to backup-every backup-keep backup-recipient tracking-table-max-keys notify-keyspace-events
 		slowlog-log-slower-than slowlog-max-len slowlog-entry-max-argc slowlog-entry-max-string-len shown-arguments latency-monitor-threshold latency-tracking
 		latency-tracking-info-percentiles
