@@ -15,6 +15,7 @@ find_missing() {
 	lacks redis-cli && need+=(redis-tools)
 	lacks redis-sentinel && need+=(redis-sentinel)
 	lacks openssl && need+=(openssl)
+	lacks curl && need+=(curl)
 	lacks strace && need+=(strace)
 	lacks gcc && need+=(gcc libc6-dev) # for the race detector
 	lacks ip && need+=(iproute2)       # for tests that use network namespaces

@@ -1,4 +1,4 @@
-// Package integration_test follows the setup instructions in README.md and deploy/ with real
+// Package integration_test follows the setup instructions in docs/guides/ and deploy/ with real
 // processes. The remaining integration tests are in the subdirectories, one package per area.
 //
 // A test comment that starts with P1, P2 and so on names the guarantees in docs/consistency.md that

@@ -29,47 +29,45 @@ type setup struct {
 // onePassword holds the credentials for setups that define no ACL users.
 var onePassword = deployment.Credentials{Data: deployment.Login{Password: deployment.DataPassword}}
 
-// secrets holds the values that the README expects the operator to choose.
+// secrets holds the values that the documentation expects the operator to choose.
 var secrets = map[string]string{
 	"HOLDFAST_CLUSTER_SECRET": "a-secret-of-the-cluster",
 	"HOLDFAST_REQUIREPASS":    deployment.DataPassword,
 }
 
-// readmeSetup returns the setup in the README section "Without a file". Two nodes use the command
-// line from that section. The third is started as in deploy/holdfast.service, with the same
-// directives in a file.
-func readmeSetup(t testing.TB) setup {
+// binarySetup returns the setup in the section "Deploy from the binary" of guides/deploy.md. Two
+// nodes use the command line from that section. The third is started as in deploy/holdfast.service,
+// with the same directives in a file.
+func binarySetup(t testing.TB) setup {
 	t.Helper()
-	section := harness.Between(t, harness.ReadRepoFile(t, "README.md"), "\n### Without a file\n", "\n### ")
-	text := harness.Between(t, section, "\n```\n", "\n```\n")
-	after := harness.Between(t, section, text, " in the environment")
+	section := harness.Between(t, harness.ReadRepoFile(t, "docs/guides/deploy.md"), "\n## Deploy from the binary\n", "\n## ")
+	text := harness.Between(t, section, "\n```sh\n", "\n```\n")
+	variables := harness.Between(t, section, "Set ", " in the environment")
 	command := strings.Fields(strings.ReplaceAll(text, "\\\n", " "))
 	if command[0] != "holdfast" {
-		t.Fatalf("README command runs %s, want holdfast", command[0])
+		t.Fatalf("the guide's command runs %s, want holdfast", command[0])
 	}
 	s := setup{
-		name: "README", hosts: addresses(text), files: map[string]string{}, disks: t.TempDir(),
+		name: "deploy.md", hosts: addresses(text), files: map[string]string{}, disks: t.TempDir(),
 		operator: onePassword, application: onePassword,
 	}
 
 	var environment []string
-	for _, name := range slices.Compact(regexp.MustCompile(`HOLDFAST_\w+`).FindAllString(after, -1)) {
+	for _, name := range slices.Compact(regexp.MustCompile(`HOLDFAST_\w+`).FindAllString(variables, -1)) {
 		if secrets[name] == "" {
-			t.Fatalf("README requires %s, for which this test has no value", name)
+			t.Fatalf("the guide requires %s, for which this test has no value", name)
 		}
 		environment = append(environment, name+"="+secrets[name])
 	}
-	for _, id := range []string{"n1", "n2"} { // the nodes differ only in node-id
-		args := slices.Clone(command[1:])
-		args[slices.Index(args, "--node-id")+1] = id
-		s.nodes = append(s.nodes, testkit.Command{Name: id, Path: harness.InstalledBinary, Args: args, Env: environment})
+	for _, id := range []string{"n1", "n2"} {
+		s.nodes = append(s.nodes, testkit.Command{Name: id, Path: harness.InstalledBinary, Args: command[1:], Env: environment})
 	}
 
 	unit := harness.ReadRepoFile(t, "deploy/holdfast.service")
 	state := "/var/lib/" + harness.Between(t, unit, "\nStateDirectory=", "\n")
 	start := strings.Fields(strings.ReplaceAll(harness.Between(t, unit, "\nExecStart=", "\n"), "${STATE_DIRECTORY}", state))
 	directives := strings.ReplaceAll(" "+strings.Join(command[1:], " "), " --", "\n")
-	s.files["/etc/holdfast/holdfast.conf"] = strings.Replace(directives, "node-id n1", "node-id n3", 1)
+	s.files["/etc/holdfast/holdfast.conf"] = directives
 	s.nodes = append(s.nodes, testkit.Command{Name: "n3", Path: start[0], Args: start[1:], Env: environment})
 	return s
 }
@@ -79,7 +77,7 @@ func composeSetup(t testing.TB) setup {
 	t.Helper()
 	text := harness.ReadRepoFile(t, "deploy/compose.yaml")
 	environment := regexp.MustCompile(`(?m)^ENV (\S+)$`).FindStringSubmatch(harness.ReadRepoFile(t, "Dockerfile"))[1:]
-	shared := harness.Between(t, text, "\nx-environment: &environment\n", "\n\n")
+	shared := harness.Between(t, text, "\n  environment:\n", "\n\n")
 	for line := range strings.Lines(shared) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
 		if strings.HasPrefix(value, "${") {
@@ -88,10 +86,8 @@ func composeSetup(t testing.TB) setup {
 		environment = append(environment, name+"="+value)
 	}
 	s := setup{name: "compose.yaml", hosts: addresses(shared), disks: t.TempDir(), operator: onePassword, application: onePassword}
-	for _, id := range regexp.MustCompile(`HOLDFAST_NODE_ID: (\w+)`).FindAllStringSubmatch(text, -1) {
-		s.nodes = append(s.nodes, testkit.Command{
-			Name: id[1], Path: harness.InstalledBinary, Env: append(slices.Clone(environment), "HOLDFAST_NODE_ID="+id[1]),
-		})
+	for _, id := range regexp.MustCompile(`(\w+):\n +<<: \*node`).FindAllStringSubmatch(text, -1) {
+		s.nodes = append(s.nodes, testkit.Command{Name: id[1], Path: harness.InstalledBinary, Env: environment})
 	}
 	return s
 }
@@ -155,12 +151,12 @@ func startSetup(t testing.TB, d setup) *deployment.System {
 	return s
 }
 
-// P8: the README's production setup, taken verbatim, serves applications on another host. Every
+// P8: the deployment guide's setup, taken verbatim, serves applications on another host. Every
 // client library finds the master through the Sentinel ports, writes, and recovers after the master
 // is killed. Subscribers receive +switch-master, and no acknowledged increment is lost.
-func TestREADMESetupServesAnotherHost(t *testing.T) {
+func TestBinarySetupServesAnotherHost(t *testing.T) {
 	harness.Parallel(t)
-	testSetup(t, readmeSetup, clientlib.All())
+	testSetup(t, binarySetup, clientlib.All())
 }
 
 // P8: the setup in deploy/compose.yaml serves applications on another host.

@@ -106,7 +106,7 @@ func (n *Network) plug(h *Host) {
 	n.tb.Helper()
 	far := h.link + "far"
 	runTool(n.tb, "ip", "link", "add", h.link, "type", "veth", "peer", "name", far)
-	runTool(n.tb, "ip", "link", "set", far, "netns", fmt.Sprintf("/proc/%d/fd/%d", unix.Getpid(), h.ns))
+	runTool(n.tb, "ip", "link", "set", far, "netns", h.Namespace())
 	runTool(n.tb, "ip", "link", "set", h.link, "master", "switch", "up")
 	h.runTools(n.tb,
 		[]string{"ip", "link", "set", "lo", "up"},
@@ -131,6 +131,9 @@ func (n *Network) Host(i int) *Host { return n.hosts[i] }
 
 // Addr returns the host's address.
 func (h *Host) Addr() string { return h.addr }
+
+// Namespace returns a path to the host's network namespace, for use with nsenter.
+func (h *Host) Namespace() string { return fmt.Sprintf("/proc/%d/fd/%d", unix.Getpid(), h.ns) }
 
 // Do calls f on a thread in the host's network namespace. The namespace applies to processes that f
 // starts and to connections that it opens by IP address, but not to other goroutines or DNS
