@@ -46,7 +46,7 @@ var dependencies = map[string][]string{
 	"github.com/yuin/goldmark":              {"internal/ops/adminhttp"},
 	"github.com/zeebo/xxh3":                 {"store", "internal/redis/collection"},
 	"go.etcd.io/bbolt":                      {"internal/consensus/raftlog"},
-	"golang.org/x/crypto":                   {"internal/security", "internal/consensus"},
+	"golang.org/x/crypto":                   {"cmd", "internal/security", "internal/consensus"},
 	"golang.org/x/sys":                      {"cmd", "respserver", "internal"},
 }
 
