@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -92,31 +91,6 @@ func composeSetup(t testing.TB) setup {
 	return s
 }
 
-// kubernetesSetup returns the setup described by deploy/kubernetes/holdfast.yaml.
-func kubernetesSetup(t testing.TB) setup {
-	t.Helper()
-	text := harness.ReadRepoFile(t, "deploy/kubernetes/holdfast.yaml")
-	s := setup{
-		name: "kubernetes", hosts: []string{"10.84.0.11", "10.84.0.12", "10.84.0.13"}, files: map[string]string{},
-		disks: t.TempDir(), operator: onePassword, application: onePassword,
-	}
-	environment := regexp.MustCompile(`(?m)^ENV (\S+)$`).FindStringSubmatch(harness.ReadRepoFile(t, "Dockerfile"))[1:]
-	for _, name := range regexp.MustCompile(`from-literal=(\w+)=`).FindAllStringSubmatch(text, -1) {
-		environment = append(environment, name[1]+"="+secrets[name[1]])
-	}
-	args := regexp.MustCompile(`(?m)^ +- (--\S+)$`).FindAllStringSubmatch(text, -1)
-	for i, host := range s.hosts {
-		pod := "holdfast-" + strconv.Itoa(i)
-		s.files["/etc/hosts"] += host + " " + pod + ".holdfast\n"
-		node := testkit.Command{Name: pod, Path: harness.InstalledBinary, Env: environment}
-		for _, arg := range args {
-			node.Args = append(node.Args, strings.NewReplacer("$(POD_NAME)", pod, "$(POD_IP)", host).Replace(arg[1]))
-		}
-		s.nodes = append(s.nodes, node)
-	}
-	return s
-}
-
 // addresses extracts the host addresses from a peer list, in order.
 func addresses(text string) []string {
 	var list []string
@@ -163,12 +137,6 @@ func TestBinarySetupServesAnotherHost(t *testing.T) {
 func TestComposeSetupServesAnotherHost(t *testing.T) {
 	harness.Parallel(t)
 	testSetup(t, composeSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"driver.sh"}}})
-}
-
-// P8: the setup in deploy/kubernetes serves applications on another host.
-func TestKubernetesSetupServesAnotherHost(t *testing.T) {
-	harness.Parallel(t)
-	testSetup(t, kubernetesSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"driver.sh"}}})
 }
 
 func testSetup(t *testing.T, documented func(t testing.TB) setup, libraries []clientlib.Library) {

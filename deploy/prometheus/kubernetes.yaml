@@ -1,15 +1,20 @@
-# Prometheus configuration snippet for pods deployed from ../kubernetes, in any namespace.
+# Prometheus configuration snippet for a release of the Helm chart, if you do not use the Prometheus
+# Operator. This job scrapes the release "sessions" in the namespace "default"; add one job per
+# release. With TLS, also set "scheme: https" and a tls_config whose server_name is the name of the
+# Sentinel service.
 rule_files: [rules.yaml]
 
 scrape_configs:
-  - job_name: holdfast
-    # With metrics-requirepass:
-    # authorization: {credentials_file: /etc/prometheus/holdfast-password}
+  - job_name: holdfast/default/sessions
+    scrape_interval: 15s
+    authorization:
+      credentials_file: /etc/prometheus/secrets/sessions-auth/metrics-password
     kubernetes_sd_configs:
       - role: pod
-        selectors: [{role: pod, label: app=holdfast}]
+        namespaces: {names: [default]}
+        selectors:
+          - role: pod
+            label: app.kubernetes.io/instance=sessions,app.kubernetes.io/component=node
     relabel_configs:
       - {source_labels: [__meta_kubernetes_pod_container_port_name], regex: metrics, action: keep}
-      # Each namespace holds one cluster, so it gets its own job name.
-      - {source_labels: [__meta_kubernetes_namespace], target_label: job, replacement: holdfast-$1}
       - {source_labels: [__meta_kubernetes_pod_name], target_label: instance}
