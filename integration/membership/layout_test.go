@@ -87,7 +87,6 @@ func (l *layout) launch(id, config string) {
 func (l *layout) bootstrap(peers string) {
 	l.t.Helper()
 	for _, m := range regexp.MustCompile(`(n\d)=`).FindAllStringSubmatch(peers, -1) {
-		l.nodes[m[1]].AddArgs("--node-id", m[1])
 		l.launch(m[1], peers)
 	}
 	l.waitStatus("The cluster tolerates")
