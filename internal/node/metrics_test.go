@@ -87,8 +87,8 @@ var onlyOn = map[string]string{
 	"redis_connected_slave_offset_bytes": "master", "redis_connected_slave_lag_seconds": "master",
 }
 
-// A running node exposes exactly the metrics in docs/reference/metrics.md, with the documented labels and
-// types, including the names that redis_exporter dashboards use.
+// A running node exposes exactly the metrics in docs/reference/metrics.md, with the documented
+// labels and types, including the names that redis_exporter dashboards use.
 func TestMetricsPage(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
