@@ -13,7 +13,9 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG VERSION=dev
-RUN CGO_ENABLED=0 go build -trimpath -ldflags "-X main.version=${VERSION}" -o /out/holdfast ./cmd/holdfast
+RUN CGO_ENABLED=0 go build -trimpath \
+    -ldflags "-X github.com/holdfast/holdfast/internal/sys/buildinfo.version=${VERSION}" \
+    -o /out/holdfast ./cmd/holdfast
 
 # Everything except the binary.
 FROM scratch AS frame

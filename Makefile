@@ -9,8 +9,8 @@ SHELL := /bin/bash
 export CGO_ENABLED := 0
 
 GO ?= go
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-BUILD := $(GO) build -trimpath -ldflags "-X main.version=$(VERSION)"
+# Go derives the version from the Git tag or commit. VERSION= overrides it.
+BUILD = $(GO) build -trimpath -ldflags "-X github.com/holdfast/holdfast/internal/sys/buildinfo.version=$(VERSION)"
 TOOL := $(GO) tool -modfile=tools/go.mod
 
 # Unit test packages; integration tests have separate targets.
@@ -67,6 +67,9 @@ down: ## stop the local cluster, keeping its data in run/
 
 status: ## show the status of the local cluster
 	@deploy/local.sh status
+
+# An image needs a tag, and its build context contains no Git repository.
+docker docker-packed: VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 
 docker: ## build the container image from source (BUILDER= replaces "docker build")
 	$(BUILDER) --target release --build-arg VERSION=$(VERSION) -t holdfast:$(VERSION) .

@@ -10,10 +10,8 @@ import (
 	"syscall"
 
 	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/sys/buildinfo"
 )
-
-// version is set by the linker; see the Makefile.
-var version = "dev"
 
 func main() {
 	// Like Redis, keep running if the terminal or the log reader goes away.
@@ -23,7 +21,7 @@ func main() {
 	p := program{
 		args:       os.Args[1:],
 		environ:    os.Environ(),
-		version:    version,
+		version:    buildinfo.Version(),
 		installDir: installDir,
 		stdin:      os.Stdin,
 		stdout:     os.Stdout,

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/ops/adminhttp"
+	"github.com/holdfast/holdfast/internal/sys/buildinfo"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -31,7 +32,7 @@ type Config struct {
 	Raft []net.Listener
 	// Log may be nil to disable logging.
 	Log *slog.Logger
-	// Version is reported in INFO and the metrics. It defaults to "embedded".
+	// Version is reported in INFO and the metrics. It defaults to the module version.
 	Version string
 	// OwnsProcess indicates that nothing else runs in the process. The node then paces the garbage
 	// collector, unless GOGC or GOMEMLIMIT is set.
@@ -45,7 +46,7 @@ type Config struct {
 // directives returns a validated copy of the settings.
 func (c *Config) directives() (*config.Config, error) {
 	if c.Version == "" {
-		c.Version = "embedded"
+		c.Version = buildinfo.Version()
 	}
 	if c.Directives == nil {
 		return config.Default(), nil
