@@ -42,6 +42,7 @@ GUIDED ?= -fuzz .
 DURATION ?= 10m
 REF ?= HEAD
 OFFSET ?= 0
+PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 BUILDER ?= docker build
 BENCH ?= .
 BENCHCOUNT ?= 6
@@ -77,12 +78,18 @@ docker: ## build the container image from source (BUILDER= replaces "docker buil
 docker-packed: build ## build the container image from bin/holdfast, without a base image
 	$(BUILDER) --target packed -t holdfast:$(VERSION) .
 
-packages: build ## build deb, rpm and apk packages and their checksums, in bin/
-	@rm -f bin/*.deb bin/*.rpm bin/*.apk
-	deploy/packages/build.sh bin/holdfast $(VERSION) bin
-	cd bin && sha256sum *.deb *.rpm *.apk > SHA256SUMS
+dist: ## build reproducible archives, packages, SBOMs and checksums in dist/ (PLATFORMS= selects some)
+	deploy/packages/dist.sh '$(PLATFORMS)' $(BUILD)
+
+release: ## build dist/ for the tag VERSION= and upload it to a draft GitHub release (requires gh)
+	@git tag --points-at HEAD | grep -xF -- '$(VERSION)' >/dev/null || { echo 'VERSION= must name a tag of the current commit'; exit 1; }
+	@[ -z "$$(git status --porcelain)" ] || { echo 'the working tree has uncommitted changes'; exit 1; }
+	$(MAKE) --no-print-directory dist
+	gh release create '$(VERSION)' --draft --verify-tag --title '$(VERSION)' --generate-notes dist/*
 
 ##@ Test
+
+ci: lint test ## run the linters and all tests, as CI does
 
 test: deps ## install test dependencies and run all tests
 	$(GO) vet ./...
@@ -175,8 +182,9 @@ vet: ## run go vet, with and without fault hooks
 	$(GO) vet ./...
 	$(GO) vet -tags faults,level2 ./...
 
-lint: ## run golangci-lint, pinned in tools/go.mod
+lint: ## run golangci-lint and actionlint, pinned in tools/
 	$(TOOL) golangci-lint run ./...
+	$(GO) tool -modfile=tools/workflows.mod actionlint -shellcheck= -pyflakes= .github/workflows/*.yml
 
 arch: ## check the import graph and the determinism rules
 	$(GO) test ./internal/archtest
@@ -197,7 +205,7 @@ hooks: ## install the pre-commit hook
 	git config core.hooksPath .githooks
 
 clean: ## remove build artifacts, keeping the data in run/
-	rm -rf bin cover.out cover.html
+	rm -rf bin dist cover.out cover.html
 
-.PHONY: help build build-faults up down status docker docker-packed packages test test-full deps check unit race portable cover fuzz \
+.PHONY: help build build-faults up down status docker docker-packed dist release ci test test-full deps check unit race portable cover fuzz \
 	integration chaos bench bench-compare profile fmt fmt-check vet lint arch docs docs-check tidy-check vuln hooks clean

@@ -1,4 +1,4 @@
-# Package contents. build.sh sets the variables.
+# Package contents. build.sh sets the variables and stages the source files.
 name: holdfast
 arch: ${ARCH}
 version: ${VERSION}
@@ -12,14 +12,12 @@ description: |
 license: BSD-3-Clause
 
 contents:
-  - {src: "${STAGE}/holdfast", dst: /usr/bin/holdfast, expand: true, file_info: {mode: 0755}}
-  - {src: "${STAGE}/holdfast.8.gz", dst: /usr/share/man/man8/holdfast.8.gz, expand: true, file_info: {mode: 0644}}
-  - {src: "${STAGE}/completion.bash", dst: /usr/share/bash-completion/completions/holdfast, expand: true, file_info: {mode: 0644}}
-  - {src: "${STAGE}/completion.zsh", dst: /usr/share/zsh/site-functions/_holdfast, expand: true, file_info: {mode: 0644}}
-  - {src: "${STAGE}/completion.fish", dst: /usr/share/fish/vendor_completions.d/holdfast.fish, expand: true, file_info: {mode: 0644}}
-  - {src: docs/*.md, dst: /usr/share/doc/holdfast/, file_info: {mode: 0644}}
-  - {src: docs/guides/*.md, dst: /usr/share/doc/holdfast/guides/, file_info: {mode: 0644}}
-  - {src: docs/reference/*.md, dst: /usr/share/doc/holdfast/reference/, file_info: {mode: 0644}}
+  - {src: holdfast, dst: /usr/bin/holdfast, file_info: {mode: 0755}}
+  - {src: holdfast.8.gz, dst: /usr/share/man/man8/holdfast.8.gz, file_info: {mode: 0644}}
+  - {src: completions/holdfast.bash, dst: /usr/share/bash-completion/completions/holdfast, file_info: {mode: 0644}}
+  - {src: completions/holdfast.zsh, dst: /usr/share/zsh/site-functions/_holdfast, file_info: {mode: 0644}}
+  - {src: completions/holdfast.fish, dst: /usr/share/fish/vendor_completions.d/holdfast.fish, file_info: {mode: 0644}}
+  - {src: docs, dst: /usr/share/doc/holdfast, type: tree}
   - {src: LICENSE, dst: /usr/share/doc/holdfast/copyright, file_info: {mode: 0644}}
   - {src: deploy/packages/holdfast.conf, dst: /etc/holdfast/holdfast.conf, type: config|noreplace, file_info: {mode: 0640, group: holdfast}}
   - {src: deploy/packages/secrets, dst: /etc/holdfast/secrets, type: config|noreplace, file_info: {mode: 0600}}
@@ -31,6 +29,9 @@ scripts:
   preinstall: deploy/packages/preinstall.sh
   postinstall: deploy/packages/postinstall.sh
   preremove: deploy/packages/preremove.sh
+
+rpm:
+  buildhost: localhost # the default is the host name, which is not reproducible
 
 overrides:
   deb: {depends: [passwd]}

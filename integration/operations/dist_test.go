@@ -1,0 +1,89 @@
+package operations_test
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// checkoutScript copies the tracked files from $1 to $2 and commits them. The host name, umask,
+// time zone and file timestamps are set from $3 to $6, but the commit is always the same.
+const checkoutScript = `set -euo pipefail
+	hostname "$3"; umask "$4"; export TZ=$5
+	git -C "$1" ls-files -z | tar --create -C "$1" --null --files-from=- --mtime="$6" --mode=a+rwX |
+		tar --extract -C "$2" --no-same-permissions --no-same-owner
+	cd "$2"
+	export GIT_CONFIG_GLOBAL=/dev/null GIT_{AUTHOR,COMMITTER}_{NAME=test,EMAIL=test@localhost,DATE=2026-01-02T03:04:05Z}
+	git init --quiet
+	git -c core.compression=0 -c gc.auto=0 add --all
+	git -c gc.auto=0 commit --quiet --message=test
+`
+
+// buildTwice runs a script in two checkouts of the same commit that differ in everything else. It
+// requires the script to write the same dist/SHA256SUMS in both, and returns one dist directory.
+func buildTwice(t *testing.T, script string) (dist string) {
+	t.Helper()
+	var sums []string
+	for _, host := range [][]string{{"alpha", "022", "UTC0", "2020-01-01"}, {"beta", "077", "JST-9", "2021-06-01"}} {
+		dir := t.TempDir()
+		shell(t, append([]string{"unshare", "--uts", "bash", "-c", checkoutScript + script, "bash", testkit.Root(), dir}, host...)...)
+		dist = filepath.Join(dir, "dist")
+		sums = append(sums, readText(t, filepath.Join(dist, "SHA256SUMS")))
+	}
+	if sums[0] != sums[1] {
+		t.Errorf("the builds differ:\n%s\n%s", sums[0], sums[1])
+	}
+	return dist
+}
+
+// Packaging is reproducible in every format, and uses the target's architecture and a version that
+// package managers accept. A small file replaces the cross-compiled binary to keep the test fast.
+func TestPackagingIsReproducible(t *testing.T) {
+	harness.Parallel(t)
+	if !harness.Sandbox(t) {
+		return
+	}
+	const version = "1.2.4-0.20260102030405-0123456789ab"
+	dist := buildTwice(t, `mkdir dist
+		PLATFORM=linux/arm64 HOST_BINARY='`+testkit.Binary(t)+`' deploy/packages/build.sh go.mod v`+version+` dist tar.gz deb rpm apk
+		cd dist && sha256sum holdfast_* >SHA256SUMS`)
+
+	name := "holdfast_" + version + "_linux_arm64"
+	deb := filepath.Join(dist, name+".deb")
+	const want = "1.2.4~pre20260102030405 arm64"
+	if got := shell(t, "dpkg-deb", "--show", "--showformat=${Version} ${Architecture}", deb); got != want {
+		t.Errorf("package is %q, want %q", got, want)
+	}
+	if files := shell(t, "dpkg-deb", "--contents", deb); !strings.Contains(files, "/usr/share/doc/holdfast/guides/upgrade.md") {
+		t.Errorf("package lacks the guides:\n%s", files)
+	}
+	files := strings.Fields(shell(t, "tar", "--list", "--file", filepath.Join(dist, name+".tar.gz")))
+	for _, file := range []string{"holdfast", "LICENSE", "README.md", "docs/guides/upgrade.md"} {
+		if !slices.Contains(files, name+"/"+file) {
+			t.Errorf("archive lacks %s: %q", file, files)
+		}
+	}
+}
+
+// "make dist" produces identical artifacts for all platforms, and their version is that of the
+// commit.
+func TestDistIsReproducible(t *testing.T) {
+	if !harness.Long() {
+		t.Skip("compiles for four platforms; set HOLDFAST_FULL=1")
+	}
+	if !harness.Sandbox(t) {
+		return
+	}
+	dist := buildTwice(t, "make dist VERSION=")
+	for kind, want := range map[string]int{"tar.gz": 4, "cdx.json": 4, "deb": 2, "rpm": 2, "apk": 2} {
+		files, err := filepath.Glob(filepath.Join(dist, "holdfast_0.0.0-20260102030405-*."+kind))
+		if len(files) != want {
+			t.Errorf("dist has %d %s files, want %d: %v", len(files), kind, want, err)
+		}
+	}
+	shell(t, "env", "--chdir="+dist, "sha256sum", "--check", "SHA256SUMS")
+}
