@@ -7,10 +7,22 @@ jobs:
   test-full:
     runs-on: ubuntu-latest
     timeout-minutes: 360
-    # The tests compare against Debian 12's Redis 7.0, and create namespaces and mounts.
-    container: {image: "golang:1.26-bookworm", options: --privileged}
+    container:
+      # The tests compare against Debian 12's Redis 7.0, and create namespaces and mounts.
+      image: golang:1.26-bookworm
+      options: --privileged
+      # The workspace is not owned by the container's user.
+      env: {GIT_CONFIG_COUNT: 1, GIT_CONFIG_KEY_0: safe.directory, GIT_CONFIG_VALUE_0: "*"}
     steps:
-      - uses: actions/checkout@v4
-        with: {fetch-depth: 0}
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v5
+        with: {fetch-depth: 0, persist-credentials: false}
       - run: make test-full
+  vuln:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@v6
+        with: {go-version: "1.26", check-latest: true}
+      - run: make vuln

@@ -3,14 +3,15 @@ on:
   push: {tags: ["v*"]}
 permissions: {contents: write}
 jobs:
-  packages:
+  release:
     runs-on: ubuntu-latest
+    timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
-        with: {fetch-depth: 0}
-      - uses: actions/setup-go@v5
-        with: {go-version-file: go.mod}
-      - run: make packages VERSION="$GITHUB_REF_NAME"
-      - run: gh release create "$GITHUB_REF_NAME" --draft bin/*.deb bin/*.rpm bin/*.apk bin/SHA256SUMS
+      - uses: actions/checkout@v5
+        with: {fetch-depth: 0, persist-credentials: false}
+      # Use the latest patch release for its security fixes; go.mod names only the minimum.
+      - uses: actions/setup-go@v6
+        with: {go-version: "1.26", check-latest: true, cache: false}
+      - run: make release VERSION="$GITHUB_REF_NAME"
         env:
           GH_TOKEN: ${{ github.token }}
