@@ -29,8 +29,8 @@ func packagedFile(t testing.TB, path string) []byte {
 	return text
 }
 
-// migrationCommands returns the holdfast command lines in docs/guides/migrate.md that check the config
-// files and start a node. It skips the import commands.
+// migrationCommands returns the holdfast command lines in docs/guides/migrate.md that check the
+// config files and start a node. It skips the import commands.
 func migrationCommands(t testing.TB) (check, start []string) {
 	t.Helper()
 	var found [][]string
@@ -45,9 +45,9 @@ func migrationCommands(t testing.TB) (check, start []string) {
 	return found[0], found[1]
 }
 
-// The commands in docs/guides/migrate.md start a node from the unmodified config files that ship with
-// Debian's redis-server and redis-sentinel packages. The node runs as a daemon and uses Redis's
-// directories. CONFIG REWRITE preserves the comments in the files.
+// The commands in docs/guides/migrate.md start a node from the unmodified config files that ship
+// with Debian's redis-server and redis-sentinel packages. The node runs as a daemon and uses
+// Redis's directories. CONFIG REWRITE preserves the comments in the files.
 func TestPackagedFilesStartANode(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return

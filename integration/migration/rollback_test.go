@@ -109,8 +109,9 @@ func TestRestartAfterReturnToRedisIsHarmless(t *testing.T) {
 	})
 }
 
-// returnAfterLoss stops the cluster and the Sentinels, and lifts the fences as docs/guides/migrate.md
-// describes. Redis has never replicated from the cluster, so it still has the cluster's epoch.
+// returnAfterLoss stops the cluster and the Sentinels, and lifts the fences as
+// docs/guides/migrate.md describes. Redis has never replicated from the cluster, so it still has
+// the cluster's epoch.
 func returnAfterLoss(redis *redisSource, h *importTarget) {
 	h.killNodes()
 	redis.killSentinels()

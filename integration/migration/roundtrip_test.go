@@ -12,8 +12,8 @@ import (
 )
 
 // P1, P8: an ioredis application moves from Redis to Holdfast, back to Redis, and to Holdfast
-// again. The operator follows docs/guides/migrate.md, and all nodes are restarted after each step. In
-// full test runs, the operator also takes 15 s between steps. The application makes progress
+// again. The operator follows docs/guides/migrate.md, and all nodes are restarted after each step.
+// In full test runs, the operator also takes 15 s between steps. The application makes progress
 // throughout, no acknowledged write is lost or applied twice, and Redis can fail over after the
 // rollback.
 func TestMigrationRoundTripUnderLoad(t *testing.T) {

@@ -83,8 +83,8 @@ func newKeyFile(t testing.TB) string {
 }
 
 // P1, P7: an existing data directory can be encrypted, rekeyed and decrypted as described in
-// docs/guides/secure.md. If the key is wrong or missing, the node refuses to start, logs the reason and
-// loses no data.
+// docs/guides/secure.md. If the key is wrong or missing, the node refuses to start, logs the reason
+// and loses no data.
 func TestEncryptRekeyAndDecrypt(t *testing.T) {
 	harness.Parallel(t)
 	n, token := encryptedNode{harness.NewConfigNode(t)}, "token"+rand.Text()

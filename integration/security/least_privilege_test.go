@@ -56,8 +56,8 @@ func TestLeastPrivilegeUsers(t *testing.T) {
 	}
 }
 
-// P7: with the ACL user from docs/reference/users.md, Spring Session can store sessions and receive their
-// events, but cannot access any other keys or channels.
+// P7: with the ACL user from docs/reference/users.md, Spring Session can store sessions and receive
+// their events, but cannot access any other keys or channels.
 func TestSpringSessionWithDocumentedUser(t *testing.T) {
 	rules := harness.Between(t, harness.ReadRepoFile(t, "docs/reference/users.md"), "\nuser web ", "\n")
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--user", "web " + rules, "--notify-keyspace-events", "Egx"}})
