@@ -35,7 +35,7 @@ var (
 // Admit, Executing, Executed and Reached must be called on the state machine's goroutine. The other
 // methods are safe for concurrent use.
 type Guard struct {
-	dir     string
+	dir     string // "" after OpenMemory
 	pause   time.Duration
 	mapping []byte
 	words   *[markerWords]atomic.Uint64 // aliases mapping
@@ -59,13 +59,27 @@ func Open(dir string, pause time.Duration) (*Guard, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", markerFile, err)
 	}
+	return newGuard(dir, pause, mapping, record), nil
+}
+
+// OpenMemory returns a Guard that uses no files, for a node whose log does not survive a crash. The
+// Guard never pauses, so it never agrees to skip a request.
+func OpenMemory() (*Guard, error) {
+	mapping, err := unix.Mmap(-1, 0, markerBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
+	if err != nil {
+		return nil, os.NewSyscallError("mmap", err)
+	}
+	return newGuard("", 0, mapping, &Record{}), nil
+}
+
+func newGuard(dir string, pause time.Duration, mapping []byte, record *Record) *Guard {
 	g := &Guard{dir: dir, pause: pause, mapping: mapping, record: *record}
 	g.wake = make(chan struct{}, 1)
 	g.words = (*[markerWords]atomic.Uint64)(unsafe.Pointer(&mapping[0])) //nolint:gosec // aligned
 	g.storeRecord()
 	g.words[wordPos].Store(0)
 	g.words[wordTerm].Store(0)
-	return g, nil
+	return g
 }
 
 func mapMarker(path string) ([]byte, error) {
@@ -156,7 +170,12 @@ func (g *Guard) Executed() { g.words[wordPos].Add(unitDone) }
 func (g *Guard) Reached(term, index uint64) { g.advance(term, index<<indexShift|entryDone) }
 
 // Sync makes the state machine's position durable.
-func (g *Guard) Sync() error { return durable.Sync(filepath.Join(g.dir, markerFile)) }
+func (g *Guard) Sync() error {
+	if g.dir == "" {
+		return nil
+	}
+	return durable.Sync(filepath.Join(g.dir, markerFile))
+}
 
 // Paused reports whether the state machine is paused, and if so, before which request.
 func (g *Guard) Paused() (r Request, paused bool) {

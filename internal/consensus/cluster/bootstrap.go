@@ -135,6 +135,9 @@ func (f *bootstrapper) run(ctx context.Context) error {
 		f.lastNotice.CompareAndSwap(nil, &notice{cluster: id.FormerCluster, members: id.Peers})
 	}
 	pause := f.host.cfg.ElectionTimeout / 2
+	if f.host.cfg.Ephemeral {
+		pause = 5 * time.Millisecond // all peers are in this process and start at the same time
+	}
 	if f.host.cfg.Discover != nil {
 		pause = 4 * f.host.cfg.ElectionTimeout // poll less often: discovery uses client ports
 		if f.store.Identity().HasCluster() {

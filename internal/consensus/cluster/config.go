@@ -48,6 +48,11 @@ type Config struct {
 	// to join. Clients are not served until the second node is a voter. See bootstrap_solo.go.
 	Together bool
 
+	// Ephemeral keeps the node's state in memory instead of in Dir. Such a node forgets its votes
+	// when it stops, so it must never be opened again as a member of the same cluster. Password,
+	// Space and Log.Retention are ignored.
+	Ephemeral bool
+
 	EncryptionKeyFile string // master key file; "" for no encryption at rest
 
 	ElectionTimeout time.Duration // default 250 ms
@@ -165,9 +170,18 @@ const (
 	defaultSnap     = 512 << 20
 	defaultTrail    = 128 << 20
 	defaultElection = 250 * time.Millisecond
+
+	// The log of an ephemeral node occupies memory, so it is compacted much sooner.
+	ephemeralSnap  = 8 << 20
+	ephemeralTrail = 2 << 20
 )
 
 func (c Config) withDefaults() (Config, error) {
+	if c.Ephemeral {
+		c.Space, c.Log.Retention = datadir.SpaceConfig{}, 0
+		c.Log.SnapshotBytes = cmp.Or(c.Log.SnapshotBytes, ephemeralSnap)
+		c.Log.TrailingBytes = cmp.Or(c.Log.TrailingBytes, ephemeralTrail)
+	}
 	c.Clock = cmp.Or(c.Clock, clock.Clock(clock.System{}))
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, defaultElection)
@@ -211,7 +225,7 @@ func (c *Config) dirOptions() *datadir.Options {
 // Check validates cfg and its data directory (see datadir.Check). FSM and Source may be nil.
 func Check(cfg Config) error {
 	opts, err := cfg.DirOptions()
-	if err != nil {
+	if err != nil || cfg.Ephemeral {
 		return err
 	}
 	return datadir.Check(opts)
@@ -230,7 +244,7 @@ func (c *Config) check() error {
 	switch {
 	case !peerconn.ValidID(c.NodeID):
 		return fmt.Errorf("invalid node ID %q: must be 1 to %d letters, digits, dots, underscores or hyphens", c.NodeID, peerconn.MaxNodeID)
-	case c.Dir == "":
+	case c.Dir == "" && !c.Ephemeral:
 		return errors.New("no data directory is configured")
 	case c.ElectionTimeout < minElection:
 		return fmt.Errorf("election timeout %v is below the minimum of %v", c.ElectionTimeout, minElection)

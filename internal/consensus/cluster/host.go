@@ -33,11 +33,14 @@ type host struct {
 	// unfinished counts the components that have not finished shutting down.
 	unfinished atomic.Int32
 
+	raftStopped chan struct{} // closed when Raft has shut down
+
 	learnedAddr atomic.Pointer[string] // this node's address as learned from connections
 }
 
 func newHost(cfg Config) *host {
 	h := &host{cfg: cfg, log: cfg.Logger, hclog: loglimit.Raft(cfg.Logger), limited: loglimit.New(cfg.Logger), refreshWanted: make(chan struct{}, 1)}
+	h.raftStopped = make(chan struct{})
 	h.ctx, h.stop = context.WithCancelCause(context.Background())
 	return h
 }

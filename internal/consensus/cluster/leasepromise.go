@@ -50,6 +50,9 @@ type leasePromise struct {
 // load initializes the promise. The data directory is locked, so the previous process has exited.
 func (p *leasePromise) load(stable *raftlog.Stable) error {
 	p.stable, p.opened = stable, clock.Mono()
+	if p.host.cfg.Ephemeral {
+		return nil // there was no previous process
+	}
 	before := p.stable.LeasePromise()
 	own := uint64(p.host.cfg.ElectionTimeout.Milliseconds()) // the timeout is always positive
 	first := max(p.host.cfg.ElectionTimeout, time.Duration(min(before, uint64(time.Hour.Milliseconds())))*time.Millisecond)

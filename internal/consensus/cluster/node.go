@@ -88,7 +88,11 @@ func (n *Node) openStore() (err error) {
 	opts := n.cfg.dirOptions()
 	opts.WrapStore = func(s raftlog.Store) raftlog.Store { return &hookedStore{s, &n.hooks} }
 	opts.AdjustFree = n.hooks.free
-	if n.store, err = datadir.Open(opts, n.logConfig(), n.promise.load); err != nil {
+	open := datadir.Open
+	if n.cfg.Ephemeral {
+		open = datadir.OpenMemory
+	}
+	if n.store, err = open(opts, n.logConfig(), n.promise.load); err != nil {
 		return err
 	}
 	n.store.Stable.MayVote = func(term uint64, candidate string) error { return n.promise.mayVote(vote{term, candidate}) }
@@ -210,6 +214,9 @@ func (n *Node) Run(ctx context.Context) error {
 	n.start()
 	<-n.ctx.Done()
 	err := n.shutdown()
+	if err == nil {
+		close(n.raftStopped)
+	}
 	return errors.Join(n.cause(), err)
 }
 
@@ -285,7 +292,9 @@ func (n *Node) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	case r == nil:
 		return failedFuture{raft.ErrNotLeader}
 	}
-	return r.Apply(cmd, timeout)
+	f := r.Apply(cmd, timeout)
+	n.failOnStop(f)
+	return f
 }
 
 type failedFuture struct{ err error }

@@ -38,7 +38,7 @@ func (n *Node) RecoveryHorizon() (at int64, known bool) {
 	c := n.compaction
 	const maxLeading = 8 // a new cluster's first command is within this many entries of the start
 	first, err := c.store.Disk.FirstIndex()
-	if err != nil {
+	if err != nil || n.cfg.Ephemeral {
 		return 0, false
 	}
 	for i := first; first == 1 && i < first+maxLeading; i++ {

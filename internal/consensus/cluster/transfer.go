@@ -145,7 +145,11 @@ func (n *Node) AwaitTransferEnd(ctx context.Context) error {
 		return raft.ErrNotLeader
 	}
 	for {
-		err := awaitFuture(ctx, func() error { return r.Barrier(n.contactWindow()).Error() })
+		err := awaitFuture(ctx, func() error {
+			f := r.Barrier(n.contactWindow())
+			n.failOnStop(f)
+			return f.Error()
+		})
 		switch {
 		case !errors.Is(err, raft.ErrLeadershipTransferInProgress):
 			return err

@@ -54,18 +54,26 @@ func New(lookup func(name string) *command.Spec, log *slog.Logger, stop func(err
 	return &Handler{lookup: lookup, log: log, stop: stop}
 }
 
-// Open opens the guard in dir, which must be the given node's locked data directory.
+// Open opens the guard in dir, which must be the given node's locked data directory, or "" if the
+// node is ephemeral.
 func (h *Handler) Open(node *cluster.Node, dir string) (err error) {
 	h.raft = node
-	if node.View().Cluster == "" { // the node has no cluster, so any record is from a former one
-		if err := applyguard.Remove(dir); err != nil {
-			return err
-		}
-	}
-	if h.Guard, err = applyguard.Open(dir, fatalPause); err != nil {
+	if h.Guard, err = openGuard(node, dir); err != nil {
 		return err
 	}
 	return node.Handle(skipKind, h.serve)
+}
+
+func openGuard(node *cluster.Node, dir string) (*applyguard.Guard, error) {
+	if dir == "" {
+		return applyguard.OpenMemory()
+	}
+	if node.View().Cluster == "" { // the node has no cluster, so any record is from a former one
+		if err := applyguard.Remove(dir); err != nil {
+			return nil, err
+		}
+	}
+	return applyguard.Open(dir, fatalPause)
 }
 
 // Run transfers leadership away while this node is paused, so that it does not block the cluster.

@@ -66,8 +66,8 @@ type Dir struct {
 
 	opts     *Options
 	log      *slog.Logger
-	dir      *directory
-	key      *seal.Key // data encryption key; nil without encryption at rest
+	dir      *directory // nil after OpenMemory
+	key      *seal.Key  // data encryption key; nil without encryption at rest
 	identity atomic.Pointer[Identity]
 }
 

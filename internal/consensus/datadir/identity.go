@@ -94,7 +94,8 @@ func (id *Identity) HasCluster() bool {
 	return id.Stage == StageFormed || id.Stage == StageJoining
 }
 
-// directory is a data directory that this process has locked exclusively.
+// directory is a data directory that this process has locked exclusively. A nil directory discards
+// the identity and the secrets that are written to it.
 type directory struct {
 	path string
 	lock *os.File
@@ -230,6 +231,9 @@ func (id *Identity) check(path string, c *Options) error {
 }
 
 func (d *directory) writeIdentity(id Identity) error {
+	if d == nil {
+		return nil
+	}
 	if err := raftlog.WriteObject(filepath.Join(d.path, identityFile), id); err != nil {
 		return fmt.Errorf("store identity: %w", err)
 	}

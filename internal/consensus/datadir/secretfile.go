@@ -62,6 +62,9 @@ func ParseSecretSet(data []byte) (*SecretSet, error) {
 }
 
 func (d *directory) writeSecrets(r *SecretSet, key *seal.Key) error {
+	if d == nil {
+		return nil
+	}
 	var stored any = r
 	if key != nil {
 		data, err := json.Marshal(r)

@@ -26,13 +26,13 @@ import (
 // (configuration and log position), and optionally encrypts the contents. It is safe for concurrent
 // use.
 type Snapshots struct {
-	*raft.FileSnapshotStore
+	raft.SnapshotStore
 	// Keep returns how many snapshots to retain, given a list sorted newest first. It is called
 	// after each snapshot and must be set before the first one is taken. If it is nil, the newest
 	// MinSnapshots snapshots are retained.
 	Keep func(list []*raft.SnapshotMeta) int
 
-	dir     string
+	dir     string      // "" if the snapshots are in memory; see MemorySnapshots
 	key     *seal.Key   // nil for plaintext
 	stopped atomic.Bool // see Stop
 
@@ -52,7 +52,7 @@ func OpenSnapshots(raftDir string, key *seal.Key, log hclog.Logger) (*Snapshots,
 	if err != nil {
 		return nil, fmt.Errorf("snapshots: %w", err)
 	}
-	s := &Snapshots{FileSnapshotStore: store, dir: filepath.Join(raftDir, snapshotDir), inUse: map[string]int{}}
+	s := &Snapshots{SnapshotStore: store, dir: filepath.Join(raftDir, snapshotDir), inUse: map[string]int{}}
 	if key != nil {
 		s.key = key.For(forSnapshots)
 	}
@@ -64,9 +64,12 @@ func OpenSnapshots(raftDir string, key *seal.Key, log hclog.Logger) (*Snapshots,
 func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //nolint:revive // implements raft.SnapshotStore
 	c raft.Configuration, configIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {
+	if s.dir == "" {
+		return s.SnapshotStore.Create(version, index, term, c, configIndex, trans)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	sink, err := s.FileSnapshotStore.Create(version, index, term, c, configIndex, trans)
+	sink, err := s.SnapshotStore.Create(version, index, term, c, configIndex, trans)
 	if err != nil {
 		return nil, errors.Join(err, s.cleanLocked())
 	}
@@ -110,11 +113,14 @@ func associatedData(m *raft.SnapshotMeta) []byte {
 // Open returns a snapshot's metadata and contents. The contents remain readable even if the
 // snapshot is removed meanwhile.
 func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	if s.dir == "" {
+		return s.SnapshotStore.Open(id)
+	}
 	s.mu.Lock()
 	s.opened = id
 	s.inUse[id]++
 	s.mu.Unlock()
-	m, from, err := s.FileSnapshotStore.Open(id)
+	m, from, err := s.SnapshotStore.Open(id)
 	if err != nil {
 		return nil, nil, errors.Join(err, s.release(id))
 	}
@@ -147,6 +153,7 @@ func (s *Snapshots) decrypt(m *raft.SnapshotMeta, from io.ReadCloser) io.ReadClo
 
 // Peek returns the contents of a listed snapshot. Unlike Open, it does not verify the whole file
 // first, so it is meant for callers that read only the beginning and do their own verification.
+// Peek does not support snapshots in memory.
 func (s *Snapshots) Peek(m *raft.SnapshotMeta) (io.ReadCloser, error) {
 	f, err := os.Open(filepath.Join(s.dir, m.ID, contentsFile))
 	if err != nil || s.key == nil {

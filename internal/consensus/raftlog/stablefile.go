@@ -42,7 +42,8 @@ type vote struct {
 	candidate string
 }
 
-// recordFile is the open stable file. It is not safe for concurrent use.
+// recordFile is the open stable file. It is not safe for concurrent use. The zero value has no file
+// and discards what is stored.
 type recordFile struct {
 	*os.File
 	key *seal.Key // nil for plaintext
@@ -100,8 +101,19 @@ func (f recordFile) load() (hardState, error) {
 }
 
 func (f recordFile) store(h hardState) error {
+	if f.File == nil {
+		return nil
+	}
 	if _, err := f.WriteAt(f.encode(h), 0); err != nil {
 		return err
 	}
 	return os.NewSyscallError("fdatasync", walfs.Datasync(f.File))
+}
+
+// Close closes the file, if there is one.
+func (f recordFile) Close() error {
+	if f.File == nil {
+		return nil
+	}
+	return f.File.Close()
 }
