@@ -60,3 +60,19 @@ func (p *Proposer) expireCycle(ctx context.Context, buf []store.ExpiredKey) {
 		}
 	}
 }
+
+// ExpireAll removes all keys that have expired, and waits until their removal is applied locally.
+// It returns ErrRefused if there are such keys and this node is not the master.
+func (p *Proposer) ExpireAll(ctx context.Context) error {
+	now := p.cfg.FSM.Now()
+	for ctx.Err() == nil {
+		expired, done := p.cfg.FSM.cfg.Store.Expired(nil, now, expireBatch)
+		if len(expired) == 0 && done {
+			return nil
+		}
+		if err := p.Expire(ctx, expired); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}

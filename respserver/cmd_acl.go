@@ -36,7 +36,7 @@ func aclSpec(changes ...*command.Spec) *command.Spec {
 		sub("list", 2, admin, "", "Returns the rules of all users.", aclList),
 		sub("load", 2, admin, "", "Reloads the users from the ACL file.", aclLoad),
 		sub("log", -2, admin, "[count | RESET]", "Lists recently denied commands and failed logins.", aclLogCommand),
-		sub("save", 2, admin, "", "Saves the users to the ACL file.", aclSave),
+		sub("save", 2, admin|command.FlagDurable, "", "Saves the users to the ACL file.", aclSave),
 		sub("users", 2, admin, "", "Returns the names of all users.", aclUsers),
 		sub("whoami", 2, 0, "", "Returns the connection's authenticated username.", aclWhoAmI),
 	}, changes...)

@@ -16,7 +16,7 @@ func configSpec() *command.Spec {
 	set.Complexity, set.Tips = get.Complexity, []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 	set.Secret = func(args [][]byte, i int) bool { return i%2 == 1 && config.IsSecret(string(args[i-1])) }
 	reset := withDocs(serverSpec("resetstat", 2, flagsAdmin, "2.0.0", configResetStat), "", "Resets the statistics reported by INFO.")
-	rewrite := withDocs(serverSpec("rewrite", 2, flagsAdmin, "2.8.0", configRewrite), "", "Saves changed parameters to the configuration file.")
+	rewrite := withDocs(serverSpec("rewrite", 2, flagsAdmin|command.FlagDurable, "2.8.0", configRewrite), "", "Saves changed parameters to the configuration file.")
 	container := &command.Spec{
 		Name: "config", Arity: -2, Group: "server", Since: "2.0.0", Complexity: dependsOnSubcommand,
 		Summary: "A container for server configuration commands.", Sub: []*command.Spec{get, set, reset, rewrite},

@@ -23,7 +23,8 @@ func (r *infoReport) persistence() {
 		loading = roles.Role().Loading
 	}
 	st := SaveStatus{LastOK: true, LastSeconds: -1}
-	if p := r.c.srv.cfg.Persist; p != nil {
+	ephemeral := r.c.srv.cfg.Identity.Ephemeral
+	if p := r.c.srv.cfg.Persist; p != nil && !ephemeral { // a snapshot in memory is not a save
 		st = p.Status()
 	}
 	status := "ok"
@@ -39,11 +40,14 @@ func (r *infoReport) persistence() {
 	r.line("rdb_last_bgsave_time_sec", st.LastSeconds)
 	r.line("rdb_current_bgsave_time_sec", -1)
 	r.line("rdb_saves", st.Saves)
-	r.line("aof_enabled", 1) // writes are durable before they are acknowledged
+	r.line("aof_enabled", boolToInt(!ephemeral)) // writes are durable before they are acknowledged
 	r.line("aof_rewrite_in_progress", 0)
 	r.line("aof_rewrite_scheduled", 0)
 	r.line("aof_last_bgrewrite_status", status)
 	r.line("aof_last_write_status", "ok")
+	if ephemeral {
+		r.line("ephemeral", 1)
+	}
 }
 
 func (r *infoReport) stats() {

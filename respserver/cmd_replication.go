@@ -228,5 +228,9 @@ func replicationSpecs() []*command.Spec {
 	of := withDocs(serverSpec("replicaof", 3, flagsAdmin, "5.0.0", replicaOf), syntax, summary)
 	slave := withDocs(serverSpec("slaveof", 3, flagsAdmin, "1.0.0", replicaOf), syntax, summary)
 	slave.Deprecated, slave.ReplacedBy = "5.0.0", "`REPLICAOF`"
-	return []*command.Spec{conf, after, sync, of, slave}
+	specs := []*command.Spec{conf, after, sync, of, slave}
+	for _, s := range specs {
+		s.Flags |= command.FlagDurable
+	}
+	return specs
 }

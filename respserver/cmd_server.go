@@ -189,8 +189,8 @@ func ServerSpecs() []*command.Spec {
 	lastSave := withDocs(serverSpec("lastsave", 1, flagsAnytime|command.FlagFast, "1.0.0", lastSave), "", "Returns the Unix timestamp of the last completed snapshot.")
 	lastSave.Tips, lastSave.PerNode = []string{"nondeterministic_output"}, true
 	const saving = command.FlagAdmin | command.FlagNoScript | command.FlagNoAsyncLoading
-	bgSave := withDocs(serverSpec("bgsave", -1, saving, "1.0.0", bgSave), "[SCHEDULE]", "Takes a snapshot in the background.")
-	save := withDocs(serverSpec("save", 1, saving|command.FlagNoMulti, "1.0.0", save), "", "Takes a snapshot and waits for it to complete.")
+	bgSave := withDocs(serverSpec("bgsave", -1, saving|command.FlagDurable, "1.0.0", bgSave), "[SCHEDULE]", "Takes a snapshot in the background.")
+	save := withDocs(serverSpec("save", 1, saving|command.FlagNoMulti|command.FlagDurable, "1.0.0", save), "", "Takes a snapshot and waits for it to complete.")
 	save.Complexity = "O(N) where N is the total number of keys in all databases"
 	debugSpec := withDocs(serverSpec("debug", -2, flagsAdmin|command.FlagSystem, "1.0.0", debugCommand), "SLEEP seconds", "Blocks the connection for the given time. Intended for testing.")
 	debugSpec.Complexity = dependsOnSubcommand

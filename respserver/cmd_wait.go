@@ -20,6 +20,7 @@ func waitSpecs() []*command.Spec {
 	logs := withDocs(base("waitaof", 4, "7.2.0", waitAOF), "numlocal numreplicas timeout",
 		"Blocks until the connection's writes are on disk locally and on replicas.")
 	logs.Newer = true
+	logs.Flags |= command.FlagDurable
 	return []*command.Spec{replicas, logs}
 }
 

@@ -122,6 +122,7 @@ type Identity struct {
 	ClusterPort  int // port for Redis Cluster clients
 	ConfigFile   string
 	Supervised   string // process supervisor; empty if there is none
+	Ephemeral    bool   // the node persists nothing
 }
 
 // RuntimeConfig holds the parameters that can change while the server runs.

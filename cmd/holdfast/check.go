@@ -82,7 +82,11 @@ func describe(w io.Writer, cfg *config.Config) {
 	fmt.Fprintf(table, "\ndata port\t%s\n", formatPorts(cfg.Port, cfg.TLS.Port))
 	fmt.Fprintf(table, "Sentinel port\t%s\n", formatPorts(cfg.SentinelPort, cfg.SentinelTLS.Port))
 	fmt.Fprintf(table, "Redis Cluster port\t%s\n", formatPorts(cfg.ClusterPorts()))
-	fmt.Fprintf(table, "Raft port\t%s; must be reachable from the other nodes\n", formatPorts(cfg.RaftPort, 0))
+	if cfg.Ephemeral {
+		fmt.Fprintln(table, "storage\tephemeral; nothing is persisted")
+	} else {
+		fmt.Fprintf(table, "Raft port\t%s; must be reachable from the other nodes\n", formatPorts(cfg.RaftPort, 0))
+	}
 	fmt.Fprintf(table, "metrics port\t%s\n", formatPorts(cfg.MetricsPort, 0))
 	fmt.Fprintf(table, "master name\t%s\n", strings.Join(cfg.MasterNames, ", "))
 	if cfg.ReplicaOf != "" {

@@ -66,7 +66,7 @@ func (p program) runForeground(ctx context.Context, cfg *config.Config) int {
 		return exitUsage
 	}
 	defer done()
-	logger.Info("starting", "version", p.version, "dir", cfg.Dir,
+	logger.Info("starting", "version", p.version, "dir", cfg.DataDir(),
 		"port", formatPorts(cfg.Port, cfg.TLS.Port), "sentinel-port", formatPorts(cfg.SentinelPort, cfg.SentinelTLS.Port))
 	for _, warning := range cfg.Warnings {
 		logger.Warn(warning)

@@ -55,6 +55,7 @@ const (
 	FlagMarkedWrite  // a local or read command that Redis flags as "write"
 	FlagSystem       // not meant for applications; only COMMAND DOCS shows this flag
 	FlagNotReadOnly  // a read command that Redis does not flag as "readonly"
+	FlagDurable      // a local command that an ephemeral node rejects; COMMAND does not show this flag
 )
 
 // KeyFlags describes how a command accesses a key. The flags are named as in Redis.

@@ -197,6 +197,16 @@ func (s *Spec) Matches(args [][]byte) bool {
 // is none. It also finds internal operations.
 func (t *Table) ByName(canonical string) *Spec { return t.full[canonical] }
 
+// RejectDurable makes the commands that have FlagDurable fail with resp.ErrEphemeral. It must be
+// called before the table is used.
+func (t *Table) RejectDurable() {
+	for s := range t.Each() {
+		if s.Has(FlagDurable) {
+			s.Do = Locally(func(Conn, [][]byte) resp.Value { return resp.Err(resp.ErrEphemeral) })
+		}
+	}
+}
+
 // All iterates over the top-level commands that clients can call, in order of name.
 func (t *Table) All() iter.Seq[*Spec] { return slices.Values(t.sorted) }
 

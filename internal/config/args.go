@@ -10,7 +10,8 @@ import (
 
 // Args parses a command line of file paths and --directive value or --directive=value flags, in any
 // order. As in redis-server, a multi-argument Redis directive consumes everything up to the next
-// flag: --bind 127.0.0.1 ::1. Errors never contain values, which may be secret.
+// flag: --bind 127.0.0.1 ::1. The value of --ephemeral is optional. Errors never contain values,
+// which may be secret.
 func Args(args []string) (files []string, flags []Setting, err error) {
 	for len(args) > 0 {
 		arg := args[0]
@@ -26,6 +27,9 @@ func Args(args []string) (files []string, flags []Setting, err error) {
 		many, known := flagArity(name)
 		if !known {
 			return nil, nil, fmt.Errorf("flags: %w", unknownDirective(name))
+		}
+		if !joined && isBareFlag(name, args) {
+			value, joined = "yes", true
 		}
 		if !joined {
 			if len(args) == 0 {

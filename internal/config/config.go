@@ -120,8 +120,9 @@ type Config struct {
 	Foreign []Setting
 
 	// Process settings.
-	Dir         string
-	MetricsPort int // 0 for none
+	Dir         string // see DataDir
+	Ephemeral   bool   // keep all state in memory
+	MetricsPort int    // 0 for none
 	Supervised  string
 	Daemonize   bool
 	PidFile     string // "" for none

@@ -392,6 +392,13 @@ var processDirectives = []Directive{
 		kind:  stringKind("path", func(c *Config) *string { return &c.Dir }, checkPath),
 	},
 	{
+		Name: ephemeralName, Group: groupProcess, Default: "no",
+		Short: "Run a single node that persists nothing, for tests.",
+		Long: "The node ignores `dir` and loses all data when it stops. The flag needs no value: `--ephemeral`. " +
+			"See [Testing with Holdfast](../guides/test.md) for the features that are unavailable.",
+		kind: boolKind(func(c *Config) *bool { return &c.Ephemeral }),
+	},
+	{
 		Name: "encryption-key-file", Group: groupProcess,
 		Short: "Key file for encrypting the data directory.",
 		Long: "The file must contain 32 random bytes, either raw or encoded as base64 or hex. If the key is lost, the node cannot start and its data is unrecoverable, so keep a copy elsewhere. " +

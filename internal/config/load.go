@@ -103,6 +103,7 @@ func (l *loader) load() error {
 	}
 	l.chooseMaster()
 	l.deriveRaftPort()
+	l.adjustEphemeral()
 	l.c.finalize()
 	l.c.ACLPubSubDefaultSet = l.explicit["acl-pubsub-default"]
 	l.c.Unused = groupByReason(l.unused)

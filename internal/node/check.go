@@ -36,7 +36,7 @@ func checkCluster(c config.Config) error {
 		return err
 	}
 	c.NodeID = cmp.Or(id, "generated")
-	if err := cluster.Check(new(Node).bootstrapConfig(&c)); err != nil {
+	if err := cluster.Check(new(Node).bootstrapConfig(&c)); err != nil || c.Ephemeral {
 		return err
 	}
 	_, err = registry.StoredRunID(c.Dir)

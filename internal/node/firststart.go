@@ -50,6 +50,9 @@ var errRedisClusterFiles = errors.New(`"cluster-enabled" is set, but no peers ar
 // fixedNodeID returns the ID determined by the directives or the data directory, or "" if the node
 // must generate one. It has no side effects.
 func fixedNodeID(c *config.Config) (string, error) {
+	if c.Ephemeral {
+		return cmp.Or(c.NodeID, defaultNodeID), nil
+	}
 	switch id := cmp.Or(c.NodeID, datadir.StoredID(c.Dir)); {
 	case c.NodeID == "" && len(c.Peers) > 0:
 		return registry.FindNodeID(c, id)
@@ -97,7 +100,10 @@ func raftAnnounce(c *config.Config) string {
 
 // findRedisFiles returns the files that Redis left in the data directory, newest first.
 func findRedisFiles(s *config.Settings) (found []string) {
-	dir := s.Config().Dir
+	dir := s.Config().DataDir()
+	if dir == "" {
+		return nil
+	}
 	for _, directive := range []string{"dbfilename", "appendfilename", "appenddirname"} {
 		for _, set := range s.Get(directive) {
 			name := filepath.Base(set.Value)

@@ -41,6 +41,8 @@ type Config struct {
 	Supervisor string
 	// Clock replaces the system clock in tests.
 	Clock clock.Clock
+	// Harness is nil unless package holdfasttest runs the node, which must then be ephemeral.
+	Harness *Harness
 }
 
 // directives returns a validated copy of the settings.

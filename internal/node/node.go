@@ -185,7 +185,7 @@ func (n *Node) build(cfg *Config) error {
 		return err
 	}
 	n.importer = n.newImporter(table)
-	if err := n.openState(c, cfg.Raft, table); err != nil {
+	if err := n.openState(c, cfg, table); err != nil {
 		return err
 	}
 	n.openUsers(table, configured)

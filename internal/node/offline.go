@@ -21,6 +21,9 @@ import (
 // that directive is unset. oldKeyFile is the path of the current key, or "" if the files are
 // unencrypted. Rekey returns a report for the operator.
 func Rekey(cfg *config.Config, log *slog.Logger, oldKeyFile string) (report string, err error) {
+	if cfg.Ephemeral {
+		return "", errEphemeral
+	}
 	report, err = datadir.Rekey(&datadir.Options{Dir: cfg.Dir, EncryptionKeyFile: cfg.EncryptionKeyFile, Logger: log}, oldKeyFile)
 	if err != nil {
 		return "", err
@@ -94,11 +97,17 @@ func VerifyBackup(
 }
 
 func offline(cfg *config.Config, log *slog.Logger) (pitr.Offline, error) {
+	if cfg != nil && cfg.Ephemeral {
+		return pitr.Offline{}, errEphemeral
+	}
 	table, err := logTable()
 	return pitr.Offline{Config: cfg, Table: table, Log: log}, err
 }
 
 func stoppedOptions(cfg *config.Config, log *slog.Logger) (*datadir.Options, error) {
+	if cfg.Ephemeral {
+		return nil, errEphemeral
+	}
 	table, err := logTable()
 	if err != nil {
 		return nil, err

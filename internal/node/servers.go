@@ -69,6 +69,7 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 	self := respserver.Identity{
 		Version: n.version, RedisVersion: command.RedisVersion, Supervised: n.supervisor,
 		RunID: n.members.Self().RunID, NodeID: n.members.Self().ID, Port: cmp.Or(cfg.Port, cfg.TLS.Port),
+		Ephemeral: cfg.Ephemeral,
 	}
 	dataFile, sentinelFile := cfg.AbsoluteFiles()
 	self.ClusterPort, self.ConfigFile = cmp.Or(cfg.ClusterPorts()), dataFile

@@ -27,14 +27,14 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// openState builds the state machine, the Raft node and the Proposer. If listeners is nil, the node
+// openState builds the state machine, the Raft node and the Proposer. If args.Raft is nil, the node
 // listens on raft-port.
-func (n *Node) openState(cfg *config.Config, listeners []net.Listener, table *command.Table) error {
+func (n *Node) openState(cfg *config.Config, args *Config, table *command.Table) error {
 	n.crashLoop = crashloop.New(table.ByName, n.log, n.stopper.fail)
 	n.fsm = raftfsm.New(raftfsm.Config{
 		Store:      n.state,
 		Lookup:     table.ByName,
-		Clock:      n.clock,
+		Clock:      n.stateClock(args.Harness),
 		Log:        n.log,
 		Sink:       n,
 		Guard:      n.crashLoop,
@@ -59,17 +59,20 @@ func (n *Node) openState(cfg *config.Config, listeners []net.Listener, table *co
 	n.snapshots = pitr.NewSnapshots(n.clock, n.fsm, func(ctx context.Context) error { return n.raft.Snapshot(ctx) })
 	n.wallClocks = registry.NewWallClocks(n.log, cfg.NodeID, n.clock, n.fsm, func() cluster.Clocks { return n.raft.Clocks() })
 	c := n.clusterConfig(cfg)
-	if listeners != nil {
-		c.Listen = func() ([]net.Listener, error) { return listeners, nil }
+	if args.Raft != nil {
+		c.Listen = func() ([]net.Listener, error) { return args.Raft, nil }
+	}
+	n.stopper.save = n.snapshots.Save
+	if cfg.Ephemeral {
+		n.makeEphemeral(&c, table, args.Harness)
 	}
 	var err error
 	if n.raft, err = cluster.Open(c); err != nil {
 		return fmt.Errorf("open cluster node: %w", err)
 	}
-	if err := n.crashLoop.Open(n.raft, cfg.Dir); err != nil {
+	if err := n.crashLoop.Open(n.raft, cfg.DataDir()); err != nil {
 		return err
 	}
-	n.stopper.save = n.snapshots.Save
 	n.replication = registry.NewReplication(n.raft, n.fsm, n.members)
 	n.roles.Reset(n.clusterID() != "")
 	n.digests = digestcheck.New(digestcheck.Config{Self: cfg.NodeID, Cluster: n.raft, Timeout: n.commitTimeout(), Stop: n.stopper.fail, Log: n.log})
@@ -126,7 +129,8 @@ func (n *Node) clusterID() string {
 func (n *Node) bootstrapConfig(cfg *config.Config) cluster.Config {
 	c := cluster.Config{
 		NodeID:            cfg.NodeID,
-		Dir:               cfg.Dir,
+		Dir:               cfg.DataDir(),
+		Ephemeral:         cfg.Ephemeral,
 		EncryptionKeyFile: cfg.EncryptionKeyFile,
 		Advertise:         raftAnnounce(cfg),
 		Together:          needsPeerToBootstrap(cfg),

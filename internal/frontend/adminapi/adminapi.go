@@ -82,6 +82,12 @@ func nodeSpec(name string, arity int, syntax, summary string, h handler) *comman
 	return s
 }
 
+// durable marks a subcommand as unavailable on an ephemeral node.
+func durable(s *command.Spec) *command.Spec {
+	s.Flags |= command.FlagDurable
+	return s
+}
+
 func container(name, summary string, sub ...*command.Spec) *command.Spec {
 	s := &command.Spec{
 		Name: name, Arity: -2, Group: "server", Since: "1.0.0", Complexity: "Depends on subcommand.",

@@ -64,16 +64,16 @@ next:
 
 func (a api) importSpec() *command.Spec {
 	return container("import", "A container for commands that import data from a running Redis server.",
-		stateSpec("start", -3, "<host:port | SENTINEL host:port name | CLUSTER host:port> [BYSCAN] [ACCEPTLIMITS] [DISCARD]",
-			"Checks that all data on a Redis server can be imported, then starts replicating from it.", a.change(a.importStart)),
+		durable(stateSpec("start", -3, "<host:port | SENTINEL host:port name | CLUSTER host:port> [BYSCAN] [ACCEPTLIMITS] [DISCARD]",
+			"Checks that all data on a Redis server can be imported, then starts replicating from it.", a.change(a.importStart))),
 		stateSpec("status", 2, "", "Returns the progress of the import.", a.peerStatus),
-		stateSpec("cutover", -2, "[STOPPED] [ACCEPTLOSS] [IGNOREPREFLIGHT]", "Fences the source server, so that this cluster starts accepting writes.",
-			a.withOptions("STOPPED ACCEPTLOSS IGNOREPREFLIGHT", func(ctx context.Context, o Options) (string, error) { return a.cfg.Importer.Cutover(ctx, o) })),
-		stateSpec("abort", -2, "[DISCARD]", "Cancels the import and deletes the imported keys. The source server continues to serve clients.",
-			a.withOptions("DISCARD", func(ctx context.Context, o Options) (string, error) { return a.cfg.Importer.Abort(ctx, o) })),
-		stateSpec("finish", 2, "", "Ends all contact with the source server and its Sentinels after a cutover.",
-			a.change(func(ctx context.Context, _ [][]byte) (string, error) { return a.cfg.Importer.Finish(ctx) })),
-		stateSpec("rollback", -2, "[host:port]", "Fences this cluster and returns its data to Redis.", a.change(a.importRollback)),
+		durable(stateSpec("cutover", -2, "[STOPPED] [ACCEPTLOSS] [IGNOREPREFLIGHT]", "Fences the source server, so that this cluster starts accepting writes.",
+			a.withOptions("STOPPED ACCEPTLOSS IGNOREPREFLIGHT", func(ctx context.Context, o Options) (string, error) { return a.cfg.Importer.Cutover(ctx, o) }))),
+		durable(stateSpec("abort", -2, "[DISCARD]", "Cancels the import and deletes the imported keys. The source server continues to serve clients.",
+			a.withOptions("DISCARD", func(ctx context.Context, o Options) (string, error) { return a.cfg.Importer.Abort(ctx, o) }))),
+		durable(stateSpec("finish", 2, "", "Ends all contact with the source server and its Sentinels after a cutover.",
+			a.change(func(ctx context.Context, _ [][]byte) (string, error) { return a.cfg.Importer.Finish(ctx) }))),
+		durable(stateSpec("rollback", -2, "[host:port]", "Fences this cluster and returns its data to Redis.", a.change(a.importRollback))),
 	)
 }
 

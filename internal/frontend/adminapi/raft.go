@@ -24,15 +24,15 @@ func (a api) raftSpec() *command.Spec {
 		nodeSpec("status", -2, "[JSON]", "Returns the node's Raft status, or the status of all nodes as JSON.",
 			a.withMembers(a.raftStatus)),
 		nodeSpec("members", 2, "", "Lists the cluster members.", a.withMembers(a.raftMembers)),
-		nodeSpec("add", 4, "id host:port", "Adds a node to the cluster. The node's data directory must be empty.", change(AddMember)),
-		nodeSpec("remove", 3, "id", "Permanently removes a node from the cluster.", change(RemoveMember)),
-		nodeSpec("replace", 4, "old new", "Waits for a new node to become a voter, then removes the old node.", change(ReplaceMember)),
-		nodeSpec("demote", 3, "id", "Demotes a voter to a learner.", change(DemoteMember)),
-		nodeSpec("promote", 3, "id", "Promotes an up-to-date learner to a voter.", change(PromoteMember)),
+		durable(nodeSpec("add", 4, "id host:port", "Adds a node to the cluster. The node's data directory must be empty.", change(AddMember))),
+		durable(nodeSpec("remove", 3, "id", "Permanently removes a node from the cluster.", change(RemoveMember))),
+		durable(nodeSpec("replace", 4, "old new", "Waits for a new node to become a voter, then removes the old node.", change(ReplaceMember))),
+		durable(nodeSpec("demote", 3, "id", "Demotes a voter to a learner.", change(DemoteMember))),
+		durable(nodeSpec("promote", 3, "id", "Promotes an up-to-date learner to a voter.", change(PromoteMember))),
 		nodeSpec("transfer", -2, "[id]", "Transfers the master role to another node.", a.withMembers(a.raftTransfer)),
-		nodeSpec("read", -3, "<index | STATE offset>", "Returns a chunk of the Raft log or of a new snapshot. Used for backups.", a.raftRead),
-		nodeSpec("skip", -3, "request [WITHOUT id [id ...]]", "Skips a request that causes every node to crash.", a.raftSkip),
-		secret, snapshot, digest,
+		durable(nodeSpec("read", -3, "<index | STATE offset>", "Returns a chunk of the Raft log or of a new snapshot. Used for backups.", a.raftRead)),
+		durable(nodeSpec("skip", -3, "request [WITHOUT id [id ...]]", "Skips a request that causes every node to crash.", a.raftSkip)),
+		durable(secret), snapshot, digest,
 	)
 }
 

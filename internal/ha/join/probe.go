@@ -100,6 +100,8 @@ func classify(reply, login resp.Value, role func() (resp.Value, error)) (Server,
 	}
 	text := string(reply.Bytes())
 	switch code, _, _ := strings.Cut(text, " "); {
+	case text == string(resp.ErrEphemeral):
+		return Server{}, errors.New("the node is ephemeral, so no other node can join it")
 	// The server is a Sentinel or has renamed REPLCONF.
 	case strings.HasPrefix(text, "ERR unknown command"):
 		if r, err := role(); err == nil && len(r.Elems()) > 0 && string(r.Elems()[0].Bytes()) == "sentinel" {

@@ -55,7 +55,7 @@ func NewAdvertiser(log *slog.Logger, settings *config.Settings) *Advertiser {
 func (a *Advertiser) Open(version string, raftAddr func() string) error {
 	a.raftAddr = raftAddr
 	c := a.settings.Config()
-	id, err := RunID(c.Dir)
+	id, err := RunID(c.DataDir())
 	if err != nil {
 		return err
 	}

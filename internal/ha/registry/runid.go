@@ -35,16 +35,24 @@ func StoredRunID(dir string) (string, error) {
 	return id, nil
 }
 
-// RunID returns the run ID stored in dir, generating and storing one if necessary.
+// RunID returns the run ID stored in dir, generating and storing one if necessary. If dir is "",
+// RunID returns a new ID without storing it.
 func RunID(dir string) (string, error) {
+	if dir == "" {
+		return newRunID(), nil
+	}
 	if id, err := StoredRunID(dir); id != "" || err != nil {
 		return id, err
 	}
-	raw := make([]byte, 20)
-	_, _ = rand.Read(raw) // never fails
-	id := hex.EncodeToString(raw)
+	id := newRunID()
 	if err := durable.WriteFile(filepath.Join(dir, runIDFile), []byte(id+"\n")); err != nil {
 		return "", fmt.Errorf("store run ID: %w", err)
 	}
 	return id, nil
+}
+
+func newRunID() string {
+	raw := make([]byte, 20)
+	_, _ = rand.Read(raw) // never fails
+	return hex.EncodeToString(raw)
 }

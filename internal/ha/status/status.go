@@ -28,6 +28,8 @@ type Cluster struct {
 	// MasterUnchecked is set if the master did not answer the status query, so that the problems
 	// that only it can detect are unknown.
 	MasterUnchecked bool `json:"master-unchecked,omitempty"`
+	// Ephemeral is set if the nodes keep their data only in memory.
+	Ephemeral bool `json:"ephemeral,omitempty"`
 }
 
 // Node is the status of one node. For an unresponsive node it holds the last known values.

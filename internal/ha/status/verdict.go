@@ -79,10 +79,19 @@ var checks = []struct {
 func (c *Cluster) Judge() Verdict {
 	for _, s := range checks {
 		if advice := s.advise(c); advice != "" {
-			return Verdict{s.level, advice, cmp.Or(s.section, c.Ownership.section())}
+			return Verdict{s.level, c.noteEphemeral(advice), cmp.Or(s.section, c.Ownership.section())}
 		}
 	}
-	return Verdict{Level: Healthy, Advice: c.healthyAdvice()}
+	return Verdict{Level: Healthy, Advice: c.noteEphemeral(c.healthyAdvice())}
+}
+
+// noteEphemeral adds a warning to the advice for an ephemeral cluster, and removes the assurance
+// that holds only for a durable one.
+func (c *Cluster) noteEphemeral(advice string) string {
+	if !c.Ephemeral {
+		return advice
+	}
+	return strings.TrimSuffix(advice, " No acknowledged writes have been lost.") + " Ephemeral mode: nothing is persisted."
 }
 
 // toleranceText describes the master and how many node failures the cluster tolerates.

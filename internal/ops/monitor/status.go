@@ -196,6 +196,7 @@ func mergeNode(seen, reported status.Node) status.Node {
 func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 	self := m.selfStatus()
 	c := &status.Cluster{ReportedBy: v.Self, ID: v.Cluster, Waiting: v.Local.Waiting, Master: v.Leader, Quorum: v.Quorum, Masters: self.Masters, Ownership: self.Ownership}
+	c.Ephemeral = m.cfg.Settings.Config().Ephemeral
 	if m.cfg.FSM.TimeKnown() {
 		c.At = m.cfg.FSM.Now()
 	}

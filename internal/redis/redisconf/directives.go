@@ -1,8 +1,10 @@
 package redisconf
 
+// Durable is the reason why the directives that tune persistence have no effect.
+var Durable = &Reason{Superseded, "every write is persisted on a majority of nodes before it is acknowledged"}
+
 // Reasons why directives have no effect. They appear in logs, check-config output and the docs.
 var (
-	durable          = &Reason{Superseded, "every write is persisted on a majority of nodes before it is acknowledged"}
 	gracefulShutdown = &Reason{Superseded, "a master hands over leadership before it shuts down, and no acknowledged write is lost"}
 	neverChanged     = &Reason{NotApplicable, "Holdfast never allows CONFIG SET to change dir or dbfilename"}
 	ownFormats       = &Reason{NotApplicable, "Holdfast uses its own log and snapshot formats"}
@@ -87,15 +89,15 @@ var directives = []Directive{
 	{Name: "unixsocket", Immutable: true},
 	{Name: "unixsocketperm", Immutable: true},
 
-	{Name: "appendfsync", Default: "always", Syntax: "everysec|always|no", Pinned: true, Reason: durable},
-	{Name: "appendonly", Default: "yes", Syntax: YesNo, Pinned: true, Reason: durable},
-	{Name: "min-replicas-max-lag", Alias: "min-slaves-max-lag", Default: "10", Syntax: Number, Reason: durable},
-	{Name: "min-replicas-to-write", Alias: "min-slaves-to-write", Default: "0", Syntax: Number, Reason: durable},
-	{Name: "no-appendfsync-on-rewrite", Default: "no", Syntax: YesNo, Reason: durable},
-	{Name: "propagation-error-behavior", Default: "ignore", Syntax: "ignore|panic|panic-on-replicas", Reason: durable},
-	{Name: "replica-ignore-disk-write-errors", Default: "no", Syntax: YesNo, Reason: durable},
-	{Name: "save", Syntax: List, Pinned: true, Reason: durable},
-	{Name: "stop-writes-on-bgsave-error", Default: "no", Syntax: YesNo, Pinned: true, Reason: durable},
+	{Name: "appendfsync", Default: "always", Syntax: "everysec|always|no", Pinned: true, Reason: Durable},
+	{Name: "appendonly", Default: "yes", Syntax: YesNo, Pinned: true, Reason: Durable},
+	{Name: "min-replicas-max-lag", Alias: "min-slaves-max-lag", Default: "10", Syntax: Number, Reason: Durable},
+	{Name: "min-replicas-to-write", Alias: "min-slaves-to-write", Default: "0", Syntax: Number, Reason: Durable},
+	{Name: "no-appendfsync-on-rewrite", Default: "no", Syntax: YesNo, Reason: Durable},
+	{Name: "propagation-error-behavior", Default: "ignore", Syntax: "ignore|panic|panic-on-replicas", Reason: Durable},
+	{Name: "replica-ignore-disk-write-errors", Default: "no", Syntax: YesNo, Reason: Durable},
+	{Name: "save", Syntax: List, Pinned: true, Reason: Durable},
+	{Name: "stop-writes-on-bgsave-error", Default: "no", Syntax: YesNo, Pinned: true, Reason: Durable},
 
 	{Name: "shutdown-on-sigint", Default: "default", Syntax: "default|save|nosave|now|force", Reason: gracefulShutdown},
 	{Name: "shutdown-on-sigterm", Default: "default", Syntax: "default|save|nosave|now|force", Reason: gracefulShutdown},

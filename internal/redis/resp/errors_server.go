@@ -137,3 +137,7 @@ const (
 	// ErrPlainPassword is returned when a forwarded rule contains a plaintext password.
 	ErrPlainPassword = Error("ERR passwords must be hashed before they are forwarded")
 )
+
+// ErrEphemeral is an ephemeral node's reply to commands that persist data, change the membership or
+// replicate to or from another system.
+const ErrEphemeral = Error("ERR this command is not available on an ephemeral node, which persists nothing")
