@@ -4,7 +4,8 @@
 // [Open] starts a node, and any Redis client can connect to it over TCP or through [Node.Dial]. An
 // embedded node never handles signals or exits the process.
 //
-// This package is the only supported API of the module. All other packages may change at any time.
+// This package and [github.com/holdfast/holdfast/holdfasttest], which provides in-memory servers
+// for tests, are the only supported APIs of the module. All other packages may change at any time.
 package holdfast
 
 import (

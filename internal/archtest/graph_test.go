@@ -4,7 +4,7 @@ package archtest_test
 // package may import packages from its own layer and from lower layers.
 var layers = [][]string{
 	{"cmd/holdfast"},
-	{"."},
+	public,
 	{"internal/node"},
 	{"internal/ops"},
 	{"internal/migrate"},
@@ -20,6 +20,9 @@ var layers = [][]string{
 	{"ttl"},
 	{"internal/sys", "docs"},
 }
+
+// public lists the packages that form the supported API.
+var public = []string{".", "holdfasttest"}
 
 // testSupport lists the directories that only tests may import. Their packages may import any
 // layer.

@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-// The root package is the only supported API, so its exported declarations must not mention types
-// from other packages of this module.
-func TestRootPackageExposesNoInternalTypes(t *testing.T) {
+// The public packages are the only supported API, so their exported declarations must not mention
+// types from other packages of this module.
+func TestPublicPackagesExposeNoInternalTypes(t *testing.T) {
 	for _, s := range parse(t, tree()) {
-		if s.dir != "." || s.test {
+		if !slices.Contains(public, s.dir) || s.test {
 			continue
 		}
 		ast.FileExports(s.tree) // also removes unexported fields
@@ -52,7 +52,7 @@ func TestNodeStaysSmall(t *testing.T) {
 }
 
 func TestFewTopLevelDirectories(t *testing.T) {
-	const maxDirs = 11
+	const maxDirs = 12
 	entries, err := fs.ReadDir(tree(), ".")
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestLayersAreDocumented(t *testing.T) {
 	const maxReadmeWords, maxOverviewWords = 500, 2500
 	limits := map[string]int{"docs/architecture.md": maxOverviewWords}
 	for _, layer := range layers {
-		if layer[0] != "." { // the root package is documented by its examples
+		if layer[0] != "." { // the public packages are documented by their guides
 			limits[layer[0]+"/README.md"] = maxReadmeWords
 		}
 	}
