@@ -3,7 +3,8 @@ package datadir
 import "github.com/holdfast/holdfast/internal/consensus/raftlog"
 
 // OpenMemory is like Open, but returns an empty Dir that keeps everything in memory and accesses no
-// file. opts.Dir and opts.Password are ignored, and opts.Space must be zero. onStable must not be nil.
+// file. opts.Dir and opts.Password are ignored, and opts.Space must be zero. onStable must not be
+// nil.
 func OpenMemory(opts *Options, log *raftlog.Config, onStable func(*raftlog.Stable) error) (*Dir, error) {
 	s := newDir(opts)
 	s.identity.Store(&Identity{NodeID: opts.NodeID, Stage: StageEmpty})
