@@ -275,7 +275,7 @@ var clusterDirectives = []Directive{
 		Long: "Rarely needed, because a node determines its ID at first start and stores it in its data directory. " +
 			"With `peers`, it selects the entry that equals `raft-announce`, or else the entry that has its `raft-port` and this machine's host name or one of its addresses in `bind`. " +
 			"If there is none, it resolves the listed host names, and finally looks for an ID that equals its host name. " +
-			"The node refuses to start unless exactly one entry matches, or if the matching entry contradicts the stored ID. " +
+			"The node starts only if exactly one entry matches and it agrees with the stored ID. " +
 			"Without `peers`, a joining node generates an ID and a standalone node is named n1.",
 		kind: stringKind("id", func(c *Config) *string { return &c.NodeID }, orEmpty(checkID)),
 	},
@@ -395,7 +395,7 @@ var processDirectives = []Directive{
 		Name: ephemeralName, Group: groupProcess, Default: "no",
 		Short: "Run a single node that persists nothing, for tests.",
 		Long: "The node ignores `dir` and loses all data when it stops. The flag needs no value: `--ephemeral`. " +
-			"See [Testing with Holdfast](../guides/test.md) for the features that are unavailable.",
+			"See [Test your application](../guides/test.md) for the features that are unavailable.",
 		kind: boolKind(func(c *Config) *bool { return &c.Ephemeral }),
 	},
 	{
