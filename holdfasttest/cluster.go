@@ -148,8 +148,8 @@ func (c *Cluster) SentinelAddrs() []string {
 	return addrs
 }
 
-// Master returns the current master, waiting for an election if necessary. It returns nil if no
-// majority of the nodes can reach each other.
+// Master returns the current master, waiting for an election if necessary. It returns nil if the
+// cluster has no quorum.
 func (c *Cluster) Master() *Node {
 	c.t.Helper()
 	return c.settle("Master")
@@ -188,8 +188,8 @@ func (c *Cluster) Kill(n *Node) {
 	c.settle("Kill")
 }
 
-// Partition splits the network between the nodes in two: the given nodes can reach only each other,
-// and so can the remaining nodes. Clients can still reach every node. The partition replaces any
+// Partition splits the network between the nodes in two: the given nodes form one side and
+// the remaining nodes the other. Clients can still reach every node. The partition replaces any
 // previous one and lasts until [Cluster.Heal] is called.
 func (c *Cluster) Partition(nodes ...*Node) {
 	c.t.Helper()

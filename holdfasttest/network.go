@@ -33,7 +33,7 @@ func (n *Node) raftAddr() string {
 	return n.raft.Addr().String()
 }
 
-// running reports whether the node has neither been killed nor been stopped by SHUTDOWN.
+// running reports whether the node has not been killed or stopped by SHUTDOWN.
 func (n *Node) running() bool {
 	select {
 	case <-n.instance.Done():

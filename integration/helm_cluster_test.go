@@ -119,7 +119,7 @@ func TestHelmReleaseRecoversFromLostMajority(t *testing.T) {
 }
 
 // P1, P8: a release with TLS and backups serves a client that verifies the names in the
-// certificate, also after a master crash. After the loss of all volumes, the maintenance Job
+// certificate, even after a master crash. After the loss of all volumes, the maintenance Job
 // restores the data from the bucket.
 func TestHelmReleaseWithTLSAndBackups(t *testing.T) {
 	harness.Parallel(t)

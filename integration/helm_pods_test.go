@@ -212,7 +212,7 @@ func (k *kubelet) exec(i int, args ...string) (string, error) {
 	return k.wait(k.process(i, &k.spec, args))
 }
 
-// runJob runs the release's maintenance Job, which must use node 0. Its results are like exec's.
+// runJob runs the release's maintenance Job, which must use node 0. Results are as for exec.
 func (k *kubelet) runJob() (string, error) {
 	spec := decodeSpec[workloadSpec](k.t, k.release.find(k.t, "Job"))
 	return k.wait(k.process(0, &spec, spec.Template.Spec.Containers[0].Args))

@@ -61,7 +61,7 @@ func newWorkstation(t testing.TB, hosts []string) *workstation {
 	return w
 }
 
-// service returns the process that systemd would start on host i, which must have been told to.
+// service returns the process that systemd would start on host i, where it must be enabled.
 func (w *workstation) service(t testing.TB, i int) *testkit.Process {
 	t.Helper()
 	ssh := "ssh " + w.hosts[i] + " "

@@ -77,7 +77,7 @@ func manyBlocks(t *testing.T) ([]byte, uint64) {
 }
 
 // Writing a snapshot must create little garbage, because garbage collection is slow with a large
-// data set.
+// dataset.
 func TestSnapshotDoesNotAllocatePerKey(t *testing.T) {
 	const keys = 5000
 	st := store.New(1)

@@ -4,8 +4,8 @@ import "github.com/holdfast/holdfast/store"
 
 // Checkpoints configures when the state is compared across nodes. All nodes pick the same entries
 // without coordination: a checkpoint is taken whenever the log index reaches or passes a multiple
-// of the interval. Once the data set exceeds checkpointBytes, the interval doubles each time the
-// data set does, so that computing digests never takes more than a fixed share of the time spent
+// of the interval. Once the dataset exceeds checkpointBytes, the interval doubles each time the
+// dataset does, so that computing digests never takes more than a fixed share of the time spent
 // applying the log.
 type Checkpoints struct {
 	// Every is the interval in log entries; 0 disables checkpoints.
@@ -21,7 +21,7 @@ type Checkpoints struct {
 const checkpointBytes = 64 << 20
 
 // crossed reports whether the index range (before, index] contains a checkpoint. It calls used to
-// get the size of the data set in bytes.
+// get the size of the dataset in bytes.
 func (c *Checkpoints) crossed(before, index uint64, used func() int64) bool {
 	if c.Every == 0 || before/c.Every == index/c.Every {
 		return false

@@ -86,7 +86,7 @@ func TestCheckpointsAgreeAcrossNodes(t *testing.T) {
 	}
 }
 
-// The interval doubles with the data size, so the checkpoints for a larger data set are a subset of
+// The interval doubles with the data size, so the checkpoints for a larger dataset are a subset of
 // those for a smaller one. Nodes on either side of a size threshold therefore still share some
 // checkpoints.
 func TestCheckpointIntervalGrowsWithDataSize(t *testing.T) {

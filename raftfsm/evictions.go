@@ -8,7 +8,7 @@ import (
 )
 
 // Evictions share a log entry with the writes that need the space. As a result, evictions need no
-// extra entries, and the data set never exceeds maxmemory by more than a few entries' worth of
+// extra entries, and the dataset never exceeds maxmemory by more than a few entries' worth of
 // data. The master chooses the keys and lists them in the entry, so that every node removes the
 // same ones. See docs/adr/0042-memory.md.
 
@@ -20,7 +20,7 @@ const (
 	defaultSamples = 5
 )
 
-// evictionProgress tracks how close eviction has brought the data set to maxmemory.
+// evictionProgress tracks how close eviction has brought the dataset to maxmemory.
 type evictionProgress struct {
 	limit  int64 // current value of maxmemory
 	excess int64 // smallest excess over maxmemory seen so far, in bytes

@@ -34,7 +34,7 @@ func (r *rig) limit(policy string, limit int64) {
 	}
 }
 
-// The data set never exceeds maxmemory by more than the size of two entries, regardless of write
+// The dataset never exceeds maxmemory by more than the size of two entries, regardless of write
 // volume and value size. Followers evict the same keys as the master.
 func TestWritesEvictToMakeSpace(t *testing.T) {
 	testkit.SkipIfRace(t)
@@ -105,7 +105,7 @@ func (r *rig) shrink() (limit int64) {
 	return limit
 }
 
-// Requests are not held up while the data set shrinks to a new limit, which can take a long time.
+// Requests are not held up while the dataset shrinks to a new limit, which can take a long time.
 func TestRequestsProceedAfterLoweringMaxmemory(t *testing.T) {
 	r := newLimited(t, "", 0)
 	r.shrink()
@@ -130,7 +130,7 @@ func TestRequestsProceedAfterLoweringMaxmemory(t *testing.T) {
 	eventually(t, "keys are evicted", func() bool { return r.fsm.Stats().Evicted > 0 })
 }
 
-// A pause, such as the one during a handover, does not wait for the data set to shrink.
+// A pause, such as the one during a handover, does not wait for the dataset to shrink.
 func TestPauseDoesNotWaitForEvictions(t *testing.T) {
 	r := newLimited(t, "", 0)
 	limit := r.shrink()

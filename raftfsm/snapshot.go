@@ -71,7 +71,7 @@ func (s *snapshot) Release() { s.frozen.Release() }
 // stale snapshot is rejected and changes nothing. A snapshot from a newer release stops the node.
 //
 // If r can be reopened, as snapshot files can, the current keys are dropped between verifying and
-// loading, so that memory never holds two data sets. An error after that point stops the node.
+// loading, so that memory never holds two datasets. An error after that point stops the node.
 func (f *FSM) Restore(r io.ReadCloser) error {
 	if f.halted != nil {
 		return errors.Join(f.halted, r.Close())

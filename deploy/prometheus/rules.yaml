@@ -70,7 +70,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: Replication with the standby, primary or import source has a problem. Run holdfast status for the cause.
+          summary: There is a replication problem with the standby, primary or import source. Run holdfast status for the cause.
           runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
       - alert: HoldfastPreflightFailing
         expr: max by (job) (holdfast_preflight_findings) > 0

@@ -277,7 +277,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "Replication with the standby, primary or import source has a problem. Run holdfast status for the cause."
+              summary: "There is a replication problem with the standby, primary or import source. Run holdfast status for the cause."
               runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
 
   - name: A standby lacks a user that its primary cluster has.

@@ -91,7 +91,7 @@ func measureInTurn(systems []system, c cell, opts options) ([]result, error) {
 func writePairs(out io.Writer, opts options, all []result) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\nCurrent build compared with %s, %d paired runs:\n\n", opts.against, opts.rounds)
-	b.WriteString("| command | pipeline | CPU per command | 95 % interval | commands/s | 95 % interval |\n|---|---:|---:|---|---:|---|\n")
+	b.WriteString("| command | pipeline | CPU per command | 95% interval | commands/s | 95% interval |\n|---|---:|---:|---|---:|---|\n")
 	for _, c := range opts.cells {
 		now, before := rounds(all, holdfast, c), rounds(all, baseline, c)
 		fmt.Fprintf(&b, "| %s | %d", c.op, c.pipeline)

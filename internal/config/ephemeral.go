@@ -18,8 +18,8 @@ func (c *Config) DataDir() string {
 	return c.Dir
 }
 
-// isBareFlag reports whether the named flag stands for "yes" on its own, given the arguments that
-// follow it. Only --ephemeral does.
+// isBareFlag reports whether the named flag is used without a value, meaning "yes", given the
+// arguments that follow it. Only --ephemeral allows this.
 func isBareFlag(name string, rest []string) bool {
 	hasValue := len(rest) > 0 && (strings.EqualFold(rest[0], "yes") || strings.EqualFold(rest[0], "no"))
 	return strings.EqualFold(name, ephemeralName) && !hasValue

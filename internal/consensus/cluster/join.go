@@ -141,7 +141,7 @@ func (f *bootstrapper) maintainOnce(ctx context.Context) error {
 	case id.WantsVote && id.Stage == datadir.StageFormed && member && !self.Voter:
 		_, _, err := f.net.requestLeader(ctx, f.roster.addresses(), []byte{reqPromote})
 		if err == nil {
-			// By the next call the node may have been demoted, and it would then ask again.
+			// By the next call the node may have been demoted, and would request promotion again.
 			return f.recordPromotion()
 		}
 		f.setJoining("this node is replicating but is not a voter yet: " + err.Error())

@@ -20,10 +20,10 @@ import (
 // those nodes. Clocks need only run at about the same rate; see leaseNumerator. The proof is in
 // docs/adr/0022-leases.md.
 
-// The lease lasts 80 % of an election timeout. The kernel adjusts clock rates by at most 10 % plus
+// The lease lasts 80% of an election timeout. The kernel adjusts clock rates by at most 10% plus
 // 500 ppm (tick and freq in adjtimex(2)). In the worst case, the leader's clock is slow and the
 // other clocks are fast by that much. The other nodes' election timeout then expires after
-// (1−0.1005)/(1+0.1005) = 81.7 % of its length, as measured by the leader.
+// (1−0.1005)/(1+0.1005) = 81.7% of its length, as measured by the leader.
 const (
 	leaseNumerator   = 8
 	leaseDenominator = 10

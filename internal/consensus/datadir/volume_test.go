@@ -21,7 +21,7 @@ func TestLimitsFitTheVolume(t *testing.T) {
 	}
 }
 
-// Log retention continues on a large volume that is more than 75 % full.
+// Log retention continues on a large volume that is more than 75% full.
 func TestRetentionLeavesHeadroom(t *testing.T) {
 	const gib = 1 << 30
 	for _, tt := range []struct {

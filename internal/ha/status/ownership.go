@@ -235,7 +235,7 @@ func copying(c *Cluster) string {
 	if !o.in(ownership.Syncing) && (!o.in(ownership.Following) || o.Behind != nil) {
 		return ""
 	}
-	return fmt.Sprintf("This cluster is copying the data set from %s and cannot take over yet. Keep applications on the source. Run %s to follow the progress.",
+	return fmt.Sprintf("This cluster is copying the dataset from %s and cannot take over yet. Keep applications on the source. Run %s to follow the progress.",
 		o.peer(), o.command("status"))
 }
 

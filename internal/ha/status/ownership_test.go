@@ -122,7 +122,7 @@ func TestOwnershipAdviceNamesTheNextCommand(t *testing.T) {
 		level  status.Level
 		want   string
 	}{
-		{ownership.Syncing, redis, nothing, status.Degraded, `copying the data set from Redis at p:1 and cannot take over yet`},
+		{ownership.Syncing, redis, nothing, status.Degraded, `copying the dataset from Redis at p:1 and cannot take over yet`},
 		{ownership.Syncing, pair, halted, status.Degraded, `"holdfast standby start" with --discard to copy the data again.`},
 		{ownership.Following, pair, nothing, status.Healthy, `the cluster at p:1 and is 1 s behind. Run "holdfast standby promote"`},
 		{ownership.Following, redis, nothing, status.Healthy, `Run "holdfast import cutover"`},

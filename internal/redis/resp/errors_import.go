@@ -18,7 +18,7 @@ const (
 
 // Errors for reads from a cluster whose keys are incomplete or no longer kept up to date.
 const (
-	ErrSyncing = Error("LOADING This cluster is still copying its data set from another server. " +
+	ErrSyncing = Error("LOADING This cluster is still copying its dataset from another server. " +
 		"Run 'holdfast status' for details.")
 	ErrFencedRead = Error("MASTERDOWN This cluster is fenced, so its data may be stale. " +
 		"Run 'holdfast status' for details.")

@@ -12,7 +12,7 @@ const charts = [
   { title: 'p99 latency', unit: 'per command, on the server', field: 'p99', format: nanos, floor: 1e4 },
   { title: 'Replication lag', unit: 'log entries', field: 'lag', format: count, exact: integer, floor: 10 },
   { title: 'Keys', unit: 'all databases', field: 'keys', format: count, exact: integer, floor: 10 },
-  { title: 'Data set size', field: 'data', limit: 'maxmemory', format: bytes, steps: binarySteps, floor: 1024 },
+  { title: 'Dataset size', field: 'data', limit: 'maxmemory', format: bytes, steps: binarySteps, floor: 1024 },
   { title: 'Process memory', field: 'memory', limit: 'memory-limit', format: bytes, steps: binarySteps, floor: 1024 },
 ];
 

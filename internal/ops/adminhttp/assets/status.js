@@ -66,7 +66,7 @@ function renderVerdict() {
 
 function roleOf(node) {
   if (node.role === 'master') return 'Master';
-  if (!node.votes) return 'Non-voter';
+  if (!node.votes) return 'Learner';
   // Without a master, or without contact, only the membership is known.
   return node.answers && page.cluster.master ? 'Replica' : 'Voter';
 }
