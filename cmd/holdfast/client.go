@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -45,7 +46,8 @@ as does a password in REDISCLI_AUTH. HOLDFAST_REQUIREPASS is the fallback passwo
 
 const (
 	defaultPort   = "6379"
-	maxReplyBytes = 80 << 20 // the largest replies contain log entries
+	dialTimeout   = 5 * time.Second // includes the TLS handshake
+	maxReplyBytes = 80 << 20        // the largest replies contain log entries
 )
 
 func (s *server) addFlags(set *pflag.FlagSet) {
@@ -82,16 +84,17 @@ func (s *server) dial(ctx context.Context, environ []string) (*connection, error
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		addr = net.JoinHostPort(strings.Trim(addr, "[]"), defaultPort)
 	}
+	plain := &net.Dialer{Timeout: dialTimeout}
 	var dialer interface {
 		DialContext(ctx context.Context, network, addr string) (net.Conn, error)
-	} = new(net.Dialer)
+	} = plain
 	if s.tls {
 		host, _, _ := net.SplitHostPort(addr) // an invalid address fails below
 		secure, err := s.tlsConfig(host)
 		if err != nil {
 			return nil, err
 		}
-		dialer = &tls.Dialer{Config: secure}
+		dialer = &tls.Dialer{NetDialer: plain, Config: secure}
 	}
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {

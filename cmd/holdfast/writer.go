@@ -27,7 +27,7 @@ type writer struct {
 const (
 	retryTimeout  = time.Minute // how long to keep retrying while there is no master
 	retryInterval = 100 * time.Millisecond
-	dialTimeout   = 3 * time.Second
+	probeTimeout  = 3 * time.Second  // for connecting to a node and asking for its role
 	replyTimeout  = 30 * time.Second // how long to wait for all replies to a pipeline
 	maxCommands   = 10_000           // maximum commands per pipeline
 )
@@ -58,7 +58,7 @@ var errNoMaster = errors.New("the cluster currently has no master")
 
 // try connects to a node and keeps the connection if the node is the master.
 func (w *writer) try(ctx context.Context, addr string) error {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	s := w.server
 	s.addr = addr
