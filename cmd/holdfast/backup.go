@@ -46,7 +46,7 @@ func (p program) backupCommand() *cobra.Command {
 		Use:   "verify LOCATION",
 		Short: "Check that all backups can be restored",
 		Long: `Read all backups, restore each snapshot in memory and replay the log after it, then
-print the newest restorable instant. The exit code is 1 if a file is corrupt or missing.
+print the latest restore point. The exit code is 1 if a file is corrupt or missing.
 
 For encrypted backups, only the checksums are verified unless --identity is given.
 The identity must then decrypt the newest backup; it need not decrypt older ones.`,
@@ -136,7 +136,7 @@ func (c *backupCall) printGaps(catalog *backup.Catalog) {
 			hole.Cluster, clock.FormatMilli(hole.From), clock.FormatMilli(hole.To))
 	}
 	for _, name := range catalog.Incomplete {
-		fmt.Fprintf(out, "MISSING FILES: snapshot %s lacks a part\n", name)
+		fmt.Fprintf(out, "MISSING FILES: snapshot %s is incomplete\n", name)
 	}
 }
 
@@ -177,12 +177,12 @@ func (c *backupCall) verify(ctx context.Context) error {
 		if newest[cluster] != 0 {
 			instant = clock.FormatMilli(newest[cluster])
 		}
-		fmt.Fprintf(c.prog.stdout, "newest restorable instant of cluster %s: %s\n", cluster, instant)
+		fmt.Fprintf(c.prog.stdout, "latest restore point for cluster %s: %s\n", cluster, instant)
 	}
 	return errors.Join(problems...)
 }
 
-// verifyOne verifies a backup and returns its newest restorable instant, or 0 if it has none. A
+// verifyOne verifies a backup and returns its latest restore point, or 0 if it has none. A
 // superseded backup may be encrypted to earlier recipients, which is not an error.
 func (c *backupCall) verifyOne(
 	ctx context.Context, b *backup.Backup, keys backup.Keys, superseded bool,

@@ -132,7 +132,7 @@ func TestLostSnapshotPart(t *testing.T) {
 
 	restartWith(n, "--backup-to", target)
 	awaitStatus(t, n, 1, "Backup files were lost")
-	mustRun(t, 1, "newest restorable instant", "backup", "verify", target)
+	mustRun(t, 1, "latest restore point", "backup", "verify", target)
 	if got := exportStrings(t, target, times[3].AddDate(1, 0, 0)); got["k3"] != "v" {
 		t.Errorf("the new backup has %v", got)
 	}

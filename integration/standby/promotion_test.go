@@ -194,7 +194,7 @@ func TestForcedPromotionFencesPrimaryAfterPartition(t *testing.T) {
 			harness.Parallel(t)
 			a, b := startPair(t)
 			partition(a, b)
-			if out := b.operate(forcePromote); !strings.Contains(out, "not fenced yet") {
+			if out := b.operate(forcePromote); !strings.Contains(out, "has not been fenced yet") {
 				t.Errorf("the promotion gave no warning: %s", out)
 			}
 			b.do("DEL session")

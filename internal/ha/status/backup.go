@@ -4,7 +4,7 @@ import "fmt"
 
 // Backup describes the cluster's backups as the master last found them.
 type Backup struct {
-	// Restorable is the newest restorable instant in Unix ms, or 0 if none is known.
+	// Restorable is the latest restore point in Unix ms, or 0 if none is known.
 	Restorable int64 `json:"restorable-until"`
 	// AgeMillis is the time since the restorable backup was last up to date, or 0 if there is none.
 	AgeMillis int64 `json:"age-ms"`
@@ -62,5 +62,5 @@ func (b *Backup) newestText() string {
 	if b.Restorable == 0 {
 		return "No restorable backup is known."
 	}
-	return "The newest restorable instant is " + formatTime(b.Restorable) + "."
+	return "The latest restore point is " + formatTime(b.Restorable) + "."
 }

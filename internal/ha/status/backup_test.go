@@ -24,7 +24,7 @@ func TestHealthyOnlyIfBackupsAreRestorable(t *testing.T) {
 		{"not configured on the master", &status.Backup{}, nil, "enabled on n1, but the master n3 has not reported"},
 		{"never saved, or not checked yet", nil, &status.Backup{}, "No restorable backup is known. Wait for n3"},
 		{"never saved and failing", nil, &status.Backup{Failing: true}, "failing. No restorable backup is known."},
-		{"failing", nil, &status.Backup{Restorable: at, Failing: true}, "failing. The newest restorable instant is 1970-01-01 02:00:00Z."},
+		{"failing", nil, &status.Backup{Restorable: at, Failing: true}, "failing. The latest restore point is 1970-01-01 02:00:00Z."},
 		{"target hangs", nil, &status.Backup{Restorable: at, AgeMillis: 720_000}, "12 min behind"},
 		{"conflict", nil, &status.Backup{Failing: true, Conflict: true}, "a different history"},
 		{"snapshot lost", nil, &status.Backup{Damaged: true}, "No restorable backup is known."},

@@ -267,7 +267,11 @@ func (c *Cluster) healthyAdvice() string {
 	}
 	for i := range c.Nodes {
 		for _, s := range c.Nodes[i].Health.Standbys {
-			text += fmt.Sprintf(" The standby at %s is %s behind.", s.Host, formatBytes(s.Behind))
+			lag := "up to date"
+			if s.Behind > 0 {
+				lag = formatBytes(s.Behind) + " behind"
+			}
+			text += fmt.Sprintf(" The standby at %s is %s.", s.Host, lag)
 		}
 	}
 	return text

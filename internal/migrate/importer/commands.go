@@ -112,7 +112,7 @@ func (m *Importer) takeOver(ctx context.Context, o adminapi.Options, redis bool)
 			return "", err
 		}
 	} else if !redis {
-		return "the old primary is not fenced yet, and accepts writes if it is running; see \"holdfast status\"", nil
+		return "the old primary has not been fenced yet and will accept writes if it is still running; see \"holdfast status\"", nil
 	}
 	last := m.round(ctx)
 	defer last.close()

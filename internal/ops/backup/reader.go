@@ -152,7 +152,7 @@ func (c *partReader) Close() error {
 
 // BrokenError reports a corrupt or missing file. The backup before that file is usable.
 type BrokenError struct {
-	End int64 // newest restorable instant before the file, in ms of cluster time
+	End int64 // latest restore point before the file, in ms of cluster time
 	Err error
 }
 

@@ -224,7 +224,7 @@ const (
 
 // BackupStatus is the master's view of the cluster's backups.
 type BackupStatus struct {
-	// Restorable is the newest restorable instant in ms of cluster time. It is 0 if there is none,
+	// Restorable is the latest restore point in ms of cluster time. It is 0 if there is none,
 	// or if this master has not been able to list the backups yet.
 	Restorable int64
 	// Age is the time since the restorable backup was last up to date. In an idle cluster, it is
