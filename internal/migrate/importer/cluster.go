@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
@@ -283,6 +284,28 @@ func (m *Importer) members() (list []string) {
 		}
 	}
 	return list
+}
+
+// checkAdvertised returns an error if the primary was reached at a remote address, but the nodes of
+// either cluster advertise a local one. The other cluster would dial its own machine there, and
+// would refuse a forced promotion because its peer appears to be running.
+func checkAdvertised(reachedAt string, primary, standby []string) error {
+	isLocal := func(addr string) bool {
+		host, _, _ := net.SplitHostPort(addr) // the addresses have been validated
+		return registry.IsLocalHost(host)
+	}
+	const format = "%s advertises the address %s, which other machines cannot reach; " +
+		"set replica-announce-ip on the nodes of both clusters"
+	if isLocal(reachedAt) {
+		return nil
+	}
+	if i := slices.IndexFunc(primary, isLocal); i >= 0 {
+		return fmt.Errorf(format, "the primary cluster", primary[i])
+	}
+	if i := slices.IndexFunc(standby, isLocal); i >= 0 {
+		return fmt.Errorf(format, "this cluster", standby[i])
+	}
+	return nil
 }
 
 func dataAddr(m *store.Member) string { return net.JoinHostPort(m.DataHost, strconv.Itoa(m.DataPort)) }

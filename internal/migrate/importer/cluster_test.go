@@ -67,3 +67,21 @@ func TestPeerNodesArePolledConcurrently(t *testing.T) {
 		}
 	})
 }
+
+// Clusters on different machines cannot be paired while one of them advertises a loopback address.
+func TestRemotePeersMustAdvertiseRoutableAddresses(t *testing.T) {
+	const local, a, b = "127.0.0.1:6379", "10.0.0.1:6379", "b.example:6379"
+	for _, tc := range []struct {
+		reachedAt, primary, standby string
+		ok                          bool
+	}{
+		{a, a, b, true},
+		{local, local, "localhost:6380", true},
+		{a, local, b, false},
+		{a, a, "[::1]:6379", false},
+	} {
+		if err := checkAdvertised(tc.reachedAt, []string{tc.primary}, []string{tc.standby}); (err == nil) != tc.ok {
+			t.Errorf("%+v: got %v", tc, err)
+		}
+	}
+}

@@ -241,6 +241,9 @@ func (m *Importer) Follow(ctx context.Context, from []string, o adminapi.Options
 	if c.err != nil {
 		return "", fmt.Errorf("cannot replicate from the primary cluster: %w", c.err)
 	}
+	if err := checkAdvertised(c.peer.Addr, c.answer.Nodes, m.members()); err != nil {
+		return "", err
+	}
 	if _, _, err := m.step(ctx, c.event, nil); err != nil {
 		return "", err
 	}
