@@ -46,6 +46,7 @@ type LocalView struct {
 	TermAge     time.Duration // time spent in the current term
 	RaftLeader  bool          // Raft has elected this node in the current term
 	Transferred bool          // that election was a handover
+	WantsVote   bool          // this node was added and has not been promoted yet
 	// Blocked is set if this node leads but its entries cannot reach a quorum (see delivery.go).
 	Blocked bool
 }
@@ -177,6 +178,7 @@ func (s *views) observe(now time.Duration) *View {
 		Process: process{instance: s.bootstrap.net.instance}.number(),
 		Local:   LocalView{State: "forming", Waiting: *s.bootstrap.waiting.Load()},
 	}
+	v.Local.WantsVote = s.bootstrap.net.store.Identity().WantsVote
 	v.expiry.quorum = s.quorumUntil()
 	v.Quorum, v.Local.Blocked = now < v.expiry.quorum, s.delivery.blocked.Load()
 	if r := s.leader.raftNode(); r != nil {

@@ -105,6 +105,7 @@ func (c *Cluster) nodeCondition(n *Node) Condition {
 		{c.Master == "", Warning, "No master"},
 		{h.Differs, Warning, "Digest mismatch"},
 		{!n.Ready, Warning, "Catching up"},
+		{n.joining(), Warning, "Joining"},
 		{h.Low, Warning, "Low disk space"},
 		{h.SlowSync > 0, Warning, "Slow disk"},
 		{h.Clock != nil && max(*h.Clock, -*h.Clock) > maxClockSkew, Warning, "Clock skew"},

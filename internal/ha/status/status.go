@@ -49,6 +49,9 @@ type Node struct {
 	// Unchecked is set if the node responds to pings but did not answer the status query, so that
 	// Ready and Health are unknown.
 	Unchecked bool `json:"unchecked,omitempty"`
+	// WantsVote is set from when the node is added until it learns of its promotion. It
+	// distinguishes a new learner from one that an operator has demoted.
+	WantsVote bool `json:"wants-vote,omitempty"`
 
 	Health Health `json:"-"` // flattened into the node's JSON object
 }

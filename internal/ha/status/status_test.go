@@ -123,6 +123,10 @@ func TestAdviceForEachProblem(t *testing.T) {
 			status.Degraded, "n2 is catching up and is 1234 entries behind. Let it finish before stopping another node.",
 		},
 		{
+			"a node joins", 3, func(c *status.Cluster) { c.Nodes[1].Votes, c.Nodes[1].WantsVote = false, true },
+			status.Degraded, "n2 is joining and is not a voter yet. Let it finish before stopping another node.",
+		},
+		{
 			"a disk is low", 3, func(c *status.Cluster) {
 				c.Nodes[1].Health.Low, c.Nodes[1].Health.Free = true, new(int64(1_250_000_000))
 			},

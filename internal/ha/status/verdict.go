@@ -68,6 +68,7 @@ var checks = []struct {
 	{Degraded, "node-down", unresponsive},
 	{Degraded, "node-down", masterUnchecked},
 	{Degraded, "replication-lag", catchingUp},
+	{Degraded, "replication-lag", joining},
 	{Degraded, "disk-full", lowDisk},
 	{Degraded, "slow-disk", slowDisk},
 	{Degraded, "clock-skew", clockSkew},
@@ -334,6 +335,15 @@ func catchingUp(c *Cluster) string {
 	}
 	return ""
 }
+
+func joining(c *Cluster) string {
+	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.joining() }); i >= 0 {
+		return c.Nodes[i].ID + " is joining and is not a voter yet. Let it finish before stopping another node."
+	}
+	return ""
+}
+
+func (n *Node) joining() bool { return n.WantsVote && !n.Votes }
 
 func lowDisk(c *Cluster) string {
 	if len(c.nodeIDs(func(n *Node) bool { return n.Health.Low })) == 0 {

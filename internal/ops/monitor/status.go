@@ -237,7 +237,7 @@ func (m *Monitor) selfStatus() *response {
 		Ready: v.Ready && !m.cfg.Store.Unloaded(), Applied: m.cfg.FSM.Applied(),
 		Health: status.Health{Low: disk.Low, Blocked: v.Local.Blocked, Differs: m.cfg.Digests.Stats().Differs, Paused: m.cfg.CrashLoop.PausedBefore()},
 	}}
-	s.Node.Health.SlowSync = disk.SlowSync.Milliseconds()
+	s.Node.WantsVote, s.Node.Health.SlowSync = v.Local.WantsVote, disk.SlowSync.Milliseconds()
 	if disk.Free > 0 || disk.Low {
 		s.Node.Health.Free = &disk.Free
 	}
