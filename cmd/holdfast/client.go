@@ -51,8 +51,8 @@ const (
 )
 
 func (s *server) addFlags(set *pflag.FlagSet) {
-	set.StringVar(&s.addr, "server", "", "`HOST:PORT` of any node's data port (default: the local node)")
-	set.StringVar(&s.configFile, "config", "", "read the connection settings from a node's config `FILE`")
+	set.Var(targetFlag{&s.addr}, "server", "`HOST:PORT` of any node's data port (default: the local node)")
+	set.Var(targetFlag{&s.configFile}, "config", "read the connection settings from a node's config `FILE`")
 	set.StringVar(&s.user, "user", "", "authenticate as the ACL user `NAME`")
 	set.BoolVar(&s.tls, "tls", false, "connect with TLS")
 	set.StringVar(&s.caCert, "cacert", "", "TLS CA certificate `FILE` (default: system roots)")
@@ -60,6 +60,21 @@ func (s *server) addFlags(set *pflag.FlagSet) {
 	set.StringVar(&s.key, "key", "", "TLS client private key `FILE`")
 	set.StringVar(&s.name, "sni", "", "TLS server `NAME` (default: the --server host)")
 	set.BoolVar(&s.insecure, "insecure", false, "skip TLS certificate verification")
+}
+
+// targetFlag is a string flag that selects the node to act on. It rejects an empty value, because
+// an unset shell variable would otherwise redirect the command to the local node.
+type targetFlag struct{ value *string }
+
+func (f targetFlag) String() string { return *f.value }
+func (targetFlag) Type() string     { return "string" }
+
+func (f targetFlag) Set(value string) error {
+	if value == "" {
+		return errors.New("must not be empty")
+	}
+	*f.value = value
+	return nil
 }
 
 // attach adds the connection flags to cmd and sets run as its action. The command takes no

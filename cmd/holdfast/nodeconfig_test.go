@@ -74,6 +74,15 @@ func TestSubcommandsUseTheNodesLogin(t *testing.T) {
 	}
 }
 
+// An unset shell variable must not redirect a command to the local node.
+func TestEmptyTargetIsRejected(t *testing.T) {
+	for _, flag := range []string{"--server", "--config"} {
+		if got := runInstalled(t, t.TempDir(), nil, flag, ""); !strings.Contains(got, flag+" needs a value") {
+			t.Errorf("%s: got %q", flag, got)
+		}
+	}
+}
+
 // Subcommands use the node's TLS files, even if its certificate does not cover the loopback
 // address, and reject a server whose certificate is from another CA.
 func TestSubcommandsUseTheNodesCertificates(t *testing.T) {
