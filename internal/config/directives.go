@@ -394,7 +394,8 @@ var processDirectives = []Directive{
 	{
 		Name: ephemeralName, Group: groupProcess, Default: "no",
 		Short: "Run a single node that persists nothing, for tests.",
-		Long: "The node ignores `dir` and loses all data when it stops. The flag needs no value: `--ephemeral`. " +
+		Long: "The node does not use `dir` and loses all data when it stops. The flag needs no value: `--ephemeral`. " +
+			"With a config file, the node refuses to start if `dir` holds the data of a durable node. " +
 			"See [Test your application](../guides/test.md) for the features that are unavailable.",
 		kind: boolKind(func(c *Config) *bool { return &c.Ephemeral }),
 	},
@@ -417,6 +418,7 @@ var processDirectives = []Directive{
 		Short: "Password for the status page and /metrics.",
 		Long: "Clients send it with HTTP Basic authentication, under any user name, or as a Bearer token. /healthz, /readyz and /leader need no credentials. " +
 			"After ten failed attempts, a client address is limited to one attempt per second and otherwise receives status 429. " +
+			"Clients behind one proxy share that limit, so let Prometheus connect directly. " +
 			"Enable `metrics-tls` as well, or the password is sent unencrypted.",
 		kind: stringKind("text", func(c *Config) *string { return &c.MetricsRequirePass }, nil),
 	},

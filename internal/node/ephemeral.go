@@ -3,10 +3,13 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -24,6 +27,19 @@ type Harness struct {
 }
 
 var errEphemeral = errors.New(`an ephemeral node has no data directory; remove the "ephemeral" directive`)
+
+// checkNotDurable returns an error if an ephemeral node was given the config file of a durable one.
+// It would serve that node's clients as an empty master, possibly alongside the cluster's real one.
+func checkNotDurable(c *config.Config) error {
+	if c.File == "" {
+		return nil
+	}
+	if id := datadir.StoredID(c.Dir); id != "" {
+		return fmt.Errorf(`ephemeral: the data directory %s belongs to the durable node %s; `+
+			`remove "ephemeral", or use a separate config file with another dir`, c.Dir, id)
+	}
+	return nil
+}
 
 // makeEphemeral disables the features that an ephemeral node lacks. h may be nil.
 func (n *Node) makeEphemeral(c *cluster.Config, table *command.Table, h *Harness) {

@@ -51,7 +51,7 @@ var errRedisClusterFiles = errors.New(`"cluster-enabled" is set, but no peers ar
 // must generate one. It has no side effects.
 func fixedNodeID(c *config.Config) (string, error) {
 	if c.Ephemeral {
-		return cmp.Or(c.NodeID, defaultNodeID), nil
+		return cmp.Or(c.NodeID, defaultNodeID), checkNotDurable(c)
 	}
 	switch id := cmp.Or(c.NodeID, datadir.StoredID(c.Dir)); {
 	case c.NodeID == "" && len(c.Peers) > 0:

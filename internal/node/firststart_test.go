@@ -54,6 +54,20 @@ func TestGeneratedNodeIDIsPersistent(t *testing.T) {
 	}
 }
 
+// P3: a member whose config file lists no peers must not restart as an empty, ephemeral master.
+func TestDurableNodeCannotBecomeEphemeral(t *testing.T) {
+	c := config.Config{Dir: t.TempDir(), File: "holdfast.conf", Ephemeral: true}
+	if _, err := nodeID(&c); err != nil {
+		t.Errorf("with an empty directory: %v", err)
+	}
+	if err := raftlog.WriteObject(filepath.Join(c.Dir, "node.json"), map[string]any{"format": 2, "node_id": "n2"}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := nodeID(&c); err == nil || !strings.Contains(err.Error(), "durable node n2") {
+		t.Errorf("with a member's directory: %v", err)
+	}
+}
+
 // A node waits for a peer before bootstrapping only if its sentinel.conf indicates a deployment on
 // several machines.
 func TestNeedsPeerToBootstrap(t *testing.T) {
