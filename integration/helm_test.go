@@ -132,6 +132,7 @@ func TestHelmRejectsInvalidValues(t *testing.T) {
 		"config.timeout=1\njoin other:16379": "/config/timeout",
 		"config.join=other:16379":            "config.join is not allowed",
 		"config.requirepass=visible":         "use auth.existingSecret",
+		"config.masterauth=visible":          "through extraEnv",
 		"auth.existingSecret=":               "auth.existingSecret is required",
 		"image.tag=":                         "image.tag is required",
 		"tls.requireClientCertificates=true": "requires tls.existingSecret",

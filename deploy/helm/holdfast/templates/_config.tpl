@@ -56,6 +56,7 @@ backup-recipient {{ quote . }}
   "use the tls values" "tls-replication tls-cluster metrics-tls tls-cert-file tls-key-file tls-ca-cert-file tls-auth-clients"
   "use the backup values" "backup-to backup-recipient"
   "use auth.existingSecret" "requirepass sentinel-requirepass metrics-requirepass cluster-secret"
+  "pass secrets from a Secret through extraEnv" "masterauth primaryauth tls-key-file-pass tls-client-key-file-pass"
 }}
 {{- range $reason, $names := $reserved }}
 {{- if has $ (splitList " " $names) }}
