@@ -66,7 +66,25 @@ func (p program) listEntries(entries []runbookEntry) {
 }
 
 // runbookEntry is a Markdown heading and the text up to the next one.
-type runbookEntry struct{ heading, body string }
+type runbookEntry struct {
+	heading, body string
+	// index holds the normalized parts of the entry.
+	index struct {
+		heading, symptoms, body string
+		messages                []string // quoted messages and alert names
+	}
+}
+
+func newRunbookEntry(heading, body string) runbookEntry {
+	e := runbookEntry{heading: heading, body: body}
+	text := markdownLink.ReplaceAllString(body, "$1")
+	symptoms, _, _ := strings.Cut(text, "\n\n")
+	e.index.heading, e.index.symptoms, e.index.body = normalize(heading), normalize(symptoms), normalize(text)
+	for _, quoted := range quotedMessage.FindAllString(text, -1) {
+		e.index.messages = append(e.index.messages, normalize(quoted))
+	}
+	return e
+}
 
 var (
 	entryHeading = regexp.MustCompile(`(?m)^##+ (.*)\n`)
@@ -83,7 +101,7 @@ func runbookEntries(markdown string) (entries []runbookEntry) {
 	bodies := entryHeading.Split(markdown, -1)[1:]
 	for i, m := range entryHeading.FindAllStringSubmatch(markdown, -1) {
 		if body := strings.TrimSpace(bodies[i]); body != "" {
-			entries = append(entries, runbookEntry{m[1], body})
+			entries = append(entries, newRunbookEntry(m[1], body))
 		}
 	}
 	return entries
@@ -154,9 +172,8 @@ const (
 
 // score rates how well the entry matches a normalized query.
 func (e runbookEntry) score(query string) int {
-	body := markdownLink.ReplaceAllString(e.body, "$1")
-	symptoms, _, _ := strings.Cut(body, "\n\n")
-	heading, message := normalize(e.heading), longestMessage(body, query)
+	heading, symptoms, body := e.index.heading, e.index.symptoms, e.index.body
+	message := longestMessage(e.index.messages, query)
 	switch {
 	case heading == query:
 		return wholeHeading
@@ -164,23 +181,23 @@ func (e runbookEntry) score(query string) int {
 		return wholeMessage + message
 	case containsWords(heading, query), containsWords(query, heading):
 		return wordsInHeading
-	case strings.Contains(normalize(symptoms), query):
+	case strings.Contains(symptoms, query):
 		return phraseInSymptoms
-	case containsWords(heading+normalize(symptoms), query):
+	case containsWords(heading+symptoms, query):
 		return wordsInSymptoms
-	case strings.Contains(normalize(body), query):
+	case strings.Contains(body, query):
 		return phraseInBody
-	case containsWords(heading+normalize(body), query):
+	case containsWords(heading+body, query):
 		return wordsInBody
 	}
 	return noMatch
 }
 
-// longestMessage returns the length of the longest message or alert name that text quotes and query
-// contains, or 0. This finds the entry for a pasted log line despite its timestamp and fields.
-func longestMessage(text, query string) (longest int) {
-	for _, quoted := range quotedMessage.FindAllString(text, -1) {
-		if message := normalize(quoted); strings.Contains(query, message) {
+// longestMessage returns the length of the longest message that query contains, or 0. This finds
+// the entry for a pasted log line despite its timestamp and fields.
+func longestMessage(messages []string, query string) (longest int) {
+	for _, message := range messages {
+		if strings.Contains(query, message) {
 			longest = max(longest, len(message))
 		}
 	}

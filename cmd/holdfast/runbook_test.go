@@ -5,15 +5,18 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/holdfast/holdfast/docs"
 )
 
+var parsedRunbook = sync.OnceValue(func() []runbookEntry { return runbookEntries(docs.Runbook) })
+
 // searchAnchors returns the anchors of the entries that match query best, separated by spaces.
 func searchAnchors(query string) string {
 	var anchors []string
-	for _, e := range bestEntries(runbookEntries(docs.Runbook), query) {
+	for _, e := range bestEntries(parsedRunbook(), query) {
 		anchors = append(anchors, e.anchor())
 	}
 	return strings.Join(anchors, " ")
