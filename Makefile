@@ -17,7 +17,7 @@ TOOL := $(GO) tool -modfile=tools/go.mod
 UNIT = $$($(GO) list ./... | grep -v '/integration')
 # These packages are mostly single-threaded, so the race detector finds nothing and is ten times
 # slower. Packages with some concurrency skip only their long tests (testkit.SkipIfRace).
-SERIAL = collection|command|resp|script|tracking
+SERIAL = archtest|collection|command|resp|script|tracking
 PLAIN = $$($(GO) list ./... | grep -E '(holdfast|redis|internal)/($(SERIAL)|lua|raftfsm|store|store/ownership)$$')
 RACED = $$($(GO) list ./... | grep -vE '/integration|(redis|internal)/($(SERIAL))$$')
 # Packages whose tests regenerate documents when given -rewrite.
