@@ -52,8 +52,11 @@ var startupCases = map[string]startupCase{
 		before: "node-id a", conf: "encryption-key-file @/key", wantErr: "not encrypted",
 		files: map[string]string{"key": strings.Repeat("5a", 32)},
 	},
-	"ephemeral, another node's dir": {before: "node-id a", conf: "node-id b\nephemeral yes"},
-	"Redis 8 module":                {conf: "loadmodule /usr/lib/redis/modules/rejson.so"},
+	"ephemeral": {conf: "ephemeral yes"},
+	"ephemeral, a durable node's dir": {
+		before: "node-id a", conf: "ephemeral yes", wantErr: "belongs to the durable node a",
+	},
+	"Redis 8 module": {conf: "loadmodule /usr/lib/redis/modules/rejson.so"},
 	"Redis Cluster": {
 		conf: "cluster-enabled yes\nmasterauth pw", wantErr: "separate writable cluster",
 	},
