@@ -150,7 +150,9 @@ func (c *cluster) awaitMark() {
 	c.t.Helper()
 	now := c.Now()
 	testkit.Eventually(c.t, timeout, "CompleteUntil advances", func() error {
-		return testkit.Check(c.store.Import().CompleteUntil > now, "the record is %+v", c.store.Import())
+		r := c.store.Import()
+		// The first sync also advances CompleteUntil, but leaves the mark at position 0.
+		return testkit.Check(r.CompleteUntil > now && !strings.HasSuffix(r.Mark, "-0"), "the record is %+v", r)
 	})
 }
 
