@@ -1,0 +1,137 @@
+package verify
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// replyTimeout is how long a client waits for a reply before it closes the connection.
+const replyTimeout = 6 * time.Second
+
+// Result is the result of one command.
+type Result struct {
+	testkit.Reply // the zero value if there was no reply
+	// Outcome follows P5: every error reply except INDOUBT means Rejected, as does a command that
+	// was never sent.
+	Outcome    testkit.Outcome
+	Start, End time.Duration // clock.Mono before the request and after the reply
+}
+
+// Client sends commands to the master and never retries them. It finds the master through the
+// Sentinel ports or, if the cluster forwards commands, may use any node. It reconnects as needed
+// and is not safe for concurrent use.
+type Client struct {
+	env  *Env
+	name string
+	conn *testkit.Client // nil while disconnected
+}
+
+// Client returns a new, unconnected client. The number n identifies it in the timeline.
+func (e *Env) Client(n int) *Client {
+	return &Client{env: e, name: fmt.Sprintf("%s/%d", e.Name, n)}
+}
+
+// Dial opens an authenticated connection to a data or Sentinel port.
+func (t *Target) Dial(addr string) (*testkit.Client, error) {
+	conn, err := testkit.Dial(addr, replyTimeout)
+	if err != nil || t.Password == "" {
+		return conn, err
+	}
+	if _, err := conn.Do("AUTH", t.Password); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return conn, nil
+}
+
+// Query sends one command on a new connection. An error reply is returned as an error.
+func (t *Target) Query(addr string, args ...string) (testkit.Reply, error) {
+	conn, err := t.Dial(addr)
+	if err != nil {
+		return testkit.Reply{}, err
+	}
+	defer conn.Close()
+	return conn.Do(args...)
+}
+
+// connect makes one attempt to connect, starting at a random node.
+func (c *Client) connect() (*testkit.Client, error) {
+	nodes := c.env.Nodes()
+	node := nodes[c.env.IntN(len(nodes))]
+	if c.env.Forwarding {
+		return c.env.Dial(node.Data)
+	}
+	reply, err := c.env.Query(node.Sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", c.env.MasterName)
+	if err != nil || len(reply.Elems) != 2 {
+		return nil, fmt.Errorf("%s knows no master: %v %w", node.ID, reply, err)
+	}
+	conn, err := c.env.Dial(net.JoinHostPort(string(reply.Elems[0].Text), string(reply.Elems[1].Text)))
+	if err != nil {
+		return nil, err
+	}
+	// The Sentinel protocol requires this check. A master that steps down later closes the
+	// connection.
+	if role, err := conn.Do("ROLE"); err != nil || string(role.Elems[0].Text) != "master" {
+		return nil, errors.Join(errors.New("the reported master has another role"), err, conn.Close())
+	}
+	return conn, nil
+}
+
+// Do sends one command.
+func (c *Client) Do(args ...string) Result { return c.Pipeline(args)[0] }
+
+// Pipeline sends commands in a single write and returns one result for each. After an error reply
+// or a failure, the client disconnects, so state such as WATCH is lost.
+func (c *Client) Pipeline(commands ...[]string) []Result {
+	results := make([]Result, len(commands))
+	var replies []testkit.Reply
+	var err error
+	unanswered := testkit.Rejected
+	if c.conn == nil {
+		c.conn, err = c.connect()
+	}
+	start := clock.Mono()
+	if err == nil {
+		unanswered = testkit.Unknown
+		replies, err = c.conn.Pipeline(commands...)
+	}
+	for i := range results {
+		r := &results[i]
+		r.Outcome, r.Start, r.End = unanswered, start, clock.Mono()
+		text := fmt.Sprint(err)
+		if i < len(replies) {
+			r.Reply, r.Outcome, text = replies[i], outcomeOf(replies[i]), replies[i].String()
+		}
+		c.env.Event(c.name, fmt.Sprintf("%.100s -> %.100s (%v)", strings.Join(commands[i], " "), text, r.End-start))
+		if r.Outcome != testkit.Done {
+			c.Close()
+		}
+	}
+	return results
+}
+
+func outcomeOf(r testkit.Reply) testkit.Outcome {
+	switch {
+	case r.Type != '-':
+		return testkit.Done
+	case strings.HasPrefix(string(r.Text), "INDOUBT"):
+		return testkit.Unknown
+	}
+	return testkit.Rejected
+}
+
+// Connected reports whether the next command will use the same connection as the previous one.
+func (c *Client) Connected() bool { return c.conn != nil }
+
+// Close closes the connection, if there is one. The client remains usable.
+func (c *Client) Close() {
+	if c.conn != nil {
+		c.conn.Close()
+		c.conn = nil
+	}
+}
