@@ -433,8 +433,8 @@ func (d *decoder) version() (level uint64, err error) {
 	}
 	level = d.Uvarint()
 	switch {
-	case level > Level:
-		return 0, fmt.Errorf("%w: apply level %d, this release supports %d", ErrNewerEntry, level, Level)
+	case level > uint64(command.SupportedLevel()):
+		return 0, fmt.Errorf("%w: apply level %d, this release supports %d", ErrNewerEntry, level, command.SupportedLevel())
 	case level == 0:
 		return 0, ErrBadEntry
 	}

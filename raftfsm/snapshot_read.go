@@ -238,8 +238,8 @@ func (b *blockReader) readHeader() (snapshotHeader, error) {
 		clock:       d.Int64(),
 		databases:   d.db(),
 	}
-	if !d.Bad && h.level > Level {
-		return h, fmt.Errorf("%w: apply level %d, this release supports %d", ErrNewerSnapshot, h.level, Level)
+	if !d.Bad && h.level > uint64(command.SupportedLevel()) {
+		return h, fmt.Errorf("%w: apply level %d, this release supports %d", ErrNewerSnapshot, h.level, command.SupportedLevel())
 	}
 	if h.databases == 0 || h.clock < 0 {
 		d.Fail()

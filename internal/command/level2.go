@@ -14,6 +14,10 @@ import (
 // upgrades: a build with the "level2" tag stands in for the next release.
 const Level = 2
 
+// SupportedLevel returns the highest apply level that the calling node supports. The simulator
+// replaces it to run both releases in one process.
+var SupportedLevel = func() int { return Level }
+
 // withTestLevel makes both kinds of change that require a new level. It adds a command, NEWAPPEND,
 // and it changes an existing one by making APPEND convert its argument to upper case.
 func withTestLevel(specs []*Spec) []*Spec {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/ops/adminhttp"
@@ -41,6 +42,8 @@ type Config struct {
 	Supervisor string
 	// Clock replaces the system clock in tests.
 	Clock clock.Clock
+	// TuneLog, if not nil, adjusts the Raft log's settings. The simulator lowers the size thresholds.
+	TuneLog func(*cluster.LogConfig)
 	// Harness is nil unless package holdfasttest runs the node, which must then be ephemeral.
 	Harness *Harness
 }

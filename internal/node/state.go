@@ -62,6 +62,9 @@ func (n *Node) openState(cfg *config.Config, args *Config, table *command.Table)
 	if args.Raft != nil {
 		c.Listen = func() ([]net.Listener, error) { return args.Raft, nil }
 	}
+	if args.TuneLog != nil {
+		args.TuneLog(&c.Log)
+	}
 	n.stopper.save = n.snapshots.Save
 	if cfg.Ephemeral {
 		n.makeEphemeral(&c, table, args.Harness)

@@ -111,6 +111,7 @@ type LogConfig struct {
 	MaxEntryBytes int64  // maximum command size; default 32 MiB, at most 60 MiB
 	SnapshotBytes int64  // log growth that triggers a snapshot; default 512 MiB
 	TrailingBytes int64  // log size retained after a snapshot for slow followers; default 128 MiB
+	SegmentBytes  int    // size of a log file; default 32 MiB
 	// Retention is how long old snapshots and log entries are retained for point-in-time recovery,
 	// if free space allows. If it is 0, the node retains only what it needs to run.
 	Retention time.Duration
@@ -218,7 +219,7 @@ func (c *Config) dirOptions() *datadir.Options {
 		Dir: c.Dir, NodeID: c.NodeID, Addr: c.advertisedAddr(),
 		Peers: c.sortedPeers(), Join: len(c.Join) > 0, Discover: c.Discover != nil, Together: c.Together,
 		Secret: c.Secret, Password: c.Password, EncryptionKeyFile: c.EncryptionKeyFile,
-		LogStore: c.Log.Store, Space: c.Space, FSM: c.FSM, CheckEntry: c.Log.Check, Logger: c.Logger,
+		LogStore: c.Log.Store, SegmentBytes: c.Log.SegmentBytes, Space: c.Space, FSM: c.FSM, CheckEntry: c.Log.Check, Logger: c.Logger,
 	}
 }
 

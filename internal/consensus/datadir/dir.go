@@ -38,11 +38,12 @@ type Options struct {
 	Password          string // used to derive the initial secret if Secret is empty
 	EncryptionKeyFile string // master key file; "" for no encryption at rest
 
-	LogStore   string // raftlog.WAL or raftlog.Bolt
-	Space      SpaceConfig
-	FSM        raft.FSM               // used only to restore snapshots
-	CheckEntry func(cmd []byte) error // used by Recover as raftlog.Config.Check; may be nil
-	Logger     *slog.Logger
+	LogStore     string // raftlog.WAL or raftlog.Bolt
+	SegmentBytes int    // size of a log segment; 0 derives it from the volume
+	Space        SpaceConfig
+	FSM          raft.FSM               // used only to restore snapshots
+	CheckEntry   func(cmd []byte) error // used by Recover as raftlog.Config.Check; may be nil
+	Logger       *slog.Logger
 
 	// WrapStore and AdjustFree are optional hooks that inject log store and free space faults.
 	WrapStore  func(raftlog.Store) raftlog.Store
@@ -139,7 +140,7 @@ func (s *Dir) openFiles(log *raftlog.Config, onStable func(*raftlog.Stable) erro
 	if s.Snapshots, err = raftlog.OpenSnapshots(s.dir.raftPath(), s.key, logger); err != nil {
 		return err
 	}
-	size := segmentSize(s.opts.Space.volumeOf(s.dir.raftPath()))
+	size := cmp.Or(s.opts.SegmentBytes, segmentSize(s.opts.Space.volumeOf(s.dir.raftPath())))
 	openLog := func() (raftlog.Store, error) {
 		return raftlog.OpenStore(s.opts.LogStore, s.dir.raftPath(), size, s.key, logger.ResetNamed(loglimit.LogStoreName))
 	}

@@ -3,8 +3,7 @@ package datadir
 import (
 	"errors"
 	"math"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 )
 
 // Volume describes the file system that holds the data directory.
@@ -14,8 +13,8 @@ type Volume struct {
 }
 
 func volumeOf(dir string) (Volume, error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err != nil {
+	var st syscall.Statfs_t // the simulator cannot intercept package unix
+	if err := syscall.Statfs(dir, &st); err != nil {
 		return Volume{}, err
 	}
 	if st.Blocks == 0 {

@@ -5,6 +5,7 @@ package walfs
 import (
 	"errors"
 	"os"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -12,9 +13,10 @@ import (
 const directFlag = unix.O_DIRECT
 
 // Datasync flushes the contents of f to disk, skipping metadata that is not needed to read them.
+// It uses package syscall because the simulator cannot intercept package unix.
 func Datasync(f *os.File) error {
 	for {
-		if err := unix.Fdatasync(int(f.Fd())); !errors.Is(err, unix.EINTR) {
+		if err := syscall.Fdatasync(int(f.Fd())); !errors.Is(err, unix.EINTR) {
 			return err
 		}
 	}

@@ -5,11 +5,11 @@ import (
 	"log/slog"
 	"maps"
 
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
-	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -100,7 +100,7 @@ func (s *MemberSync) commitMembers(ctx context.Context, v *cluster.View) {
 
 // raiseLevel raises the cluster's apply level to the highest level that all nodes support.
 func (s *MemberSync) raiseLevel(ctx context.Context, v *cluster.View) {
-	to := min(s.members.CommonLevel(v), raftfsm.Level)
+	to := min(s.members.CommonLevel(v), command.SupportedLevel())
 	if to <= s.cfg.Level() {
 		return
 	}

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/sys/wake"
-	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -59,7 +59,7 @@ func (a *Advertiser) Open(version string, raftAddr func() string) error {
 	if err != nil {
 		return err
 	}
-	a.self = store.Member{ID: c.NodeID, RunID: id, Version: version, Level: raftfsm.Level}
+	a.self = store.Member{ID: c.NodeID, RunID: id, Version: version, Level: command.SupportedLevel()}
 	a.refresh(context.Background())
 	return nil
 }

@@ -87,8 +87,8 @@ func (u *Manager) Seed(ctx context.Context) error {
 	if !u.unseeded() {
 		return nil
 	}
-	if u.cfg.FSM.Level() < raftfsm.Level {
-		if err := u.cfg.Proposer.RaiseLevel(ctx, raftfsm.Level); err != nil {
+	if level := command.SupportedLevel(); u.cfg.FSM.Level() < level {
+		if err := u.cfg.Proposer.RaiseLevel(ctx, level); err != nil {
 			return err
 		}
 	}
