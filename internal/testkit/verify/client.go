@@ -21,15 +21,23 @@ type Result struct {
 	// was never sent.
 	Outcome    testkit.Outcome
 	Start, End time.Duration // clock.Mono before the request and after the reply
+	Conn       ConnID
+}
+
+// ConnID identifies a connection.
+type ConnID struct {
+	Client string // as in the timeline
+	Number int    // how many connections the client closed before this one
 }
 
 // Client sends commands to the master and never retries them. It finds the master through the
 // Sentinel ports or, if the cluster forwards commands, may use any node. It reconnects as needed
 // and is not safe for concurrent use.
 type Client struct {
-	env  *Env
-	name string
-	conn *testkit.Client // nil while disconnected
+	env    *Env
+	name   string
+	conn   *testkit.Client // nil while disconnected
+	closed int             // number of earlier connections
 }
 
 // Client returns a new, unconnected client. The number n identifies it in the timeline.
@@ -95,14 +103,14 @@ func (c *Client) Pipeline(commands ...[]string) []Result {
 	if c.conn == nil {
 		c.conn, err = c.connect()
 	}
-	start := clock.Mono()
+	start, id := clock.Mono(), ConnID{c.name, c.closed}
 	if err == nil {
 		unanswered = testkit.Unknown
 		replies, err = c.conn.Pipeline(commands...)
 	}
 	for i := range results {
 		r := &results[i]
-		r.Outcome, r.Start, r.End = unanswered, start, clock.Mono()
+		r.Outcome, r.Start, r.End, r.Conn = unanswered, start, clock.Mono(), id
 		text := fmt.Sprint(err)
 		if i < len(replies) {
 			r.Reply, r.Outcome, text = replies[i], outcomeOf(replies[i]), replies[i].String()
@@ -133,5 +141,6 @@ func (c *Client) Close() {
 	if c.conn != nil {
 		c.conn.Close()
 		c.conn = nil
+		c.closed++
 	}
 }

@@ -101,5 +101,7 @@ type Definition struct {
 
 // All returns the available workloads.
 func All() []Definition {
-	return []Definition{}
+	return []Definition{
+		{"register", func() Workload { return new(registerWorkload) }},
+	}
 }

@@ -1,0 +1,77 @@
+package verify_test
+
+import (
+	"context"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/holdfasttest"
+	"github.com/holdfast/holdfast/internal/testkit/verify"
+)
+
+// testRecorder fails a test on any violation, and counts the events of each workload.
+type testRecorder struct {
+	t      *testing.T
+	mu     sync.Mutex
+	events map[string]int
+}
+
+func (r *testRecorder) Event(source, _ string) {
+	workload, _, _ := strings.Cut(source, "/")
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.events[workload]++
+}
+
+func (*testRecorder) Count(string) {}
+
+func (r *testRecorder) Violation(guarantee, text string) { r.t.Errorf("%s: %s", guarantee, text) }
+
+func TestWorkloadsPassAcrossFailover(t *testing.T) {
+	for _, mode := range []struct{ reads, replicas string }{{"quorum", "redis"}, {"local", "forward"}} {
+		t.Run(mode.reads+"-"+mode.replicas, func(t *testing.T) {
+			t.Parallel()
+			cluster := holdfasttest.StartCluster(t, 3, "read-mode "+mode.reads, "replica-mode "+mode.replicas)
+			var nodes []verify.Node
+			for i, n := range cluster.Nodes() {
+				nodes = append(nodes, verify.Node{ID: strconv.Itoa(i), Data: n.Addr(), Sentinel: n.SentinelAddr()})
+			}
+			runAllWorkloads(t, cluster, verify.Target{
+				Nodes: func() []verify.Node { return nodes }, MasterName: cluster.MasterName(),
+				ElectionTimeout: 250 * time.Millisecond, Slack: 5 * time.Second,
+				LocalReads: mode.reads == "local", Forwarding: mode.replicas == "forward",
+			})
+		})
+	}
+}
+
+// runAllWorkloads generates load for a second, isolates the master until it has been replaced, and
+// continues for another second.
+func runAllWorkloads(t *testing.T, cluster *holdfasttest.Cluster, target verify.Target) {
+	t.Helper()
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	recorder := &testRecorder{t: t, events: map[string]int{}}
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	for i, d := range verify.All() {
+		running.Go(func() {
+			w, e := d.New(), verify.NewEnv(d.Name, target, recorder, 20*time.Millisecond, seed+uint64(i))
+			w.Run(ctx, e)
+			w.Check(e)
+		})
+	}
+	<-time.After(time.Second)
+	cluster.Partition(cluster.Master())
+	cluster.Heal()
+	<-time.After(time.Second)
+	cancel()
+	running.Wait()
+	t.Logf("events: %v", recorder.events)
+}
