@@ -326,6 +326,23 @@ func TestForwardingNodeForwardsReadsAndWrites(t *testing.T) {
 	p.want("WAIT 3 0", ":9")
 }
 
+// A forwarding node may not have applied its client's writes yet, so it never reads its own state
+// without a read barrier, even if read-mode is set to "local" (P2).
+func TestForwardingNodeIgnoresLocalReads(t *testing.T) {
+	r := start(t, withForwarding(fakeForwarder{}), func(c *respserver.Config) { c.LocalReads = true })
+	r.dial(t).want("GET a", "null")
+	if views := r.node.views.Load(); views != 0 {
+		t.Errorf("%d local reads", views)
+	}
+	tracking := r.dialRESP3(t)
+	tracking.want("CLIENT TRACKING ON", "OK")
+	before := r.node.confirms.Load()
+	tracking.want("GET a", "null")
+	if r.node.confirms.Load() == before {
+		t.Error("a tracked read did not wait for a read barrier")
+	}
+}
+
 // If the master is unreachable, WATCH fails and WAIT counts no replicas.
 func TestForwardingNodeWithoutMaster(t *testing.T) {
 	r := start(t, withForwarding(fakeForwarder{errNotMaster, errNotMaster}))

@@ -15,8 +15,11 @@ type localState struct {
 }
 
 // isLinearizable reports whether reads must reflect every write that the master has acknowledged.
-// Reads may be stale on a replica or if read-mode is set to "local".
-func (l *localState) isLinearizable() bool { return l.role.actsAsMaster() && !l.srv.cfg.LocalReads }
+// Reads may be stale on a replica, or on the master if read-mode is set to "local". A forwarding
+// replica ignores read-mode, because it may not have applied the connection's own writes yet.
+func (l *localState) isLinearizable() bool {
+	return l.role.Forward || l.role.Master && !l.srv.cfg.LocalReads
+}
 
 // awaitReadBarrier waits until the local state is recent enough for the next reads and reports
 // whether it succeeded.

@@ -347,7 +347,7 @@ func (c *client) runSegment() {
 // Tracking clients are always served locally. The master may have applied fewer entries than this
 // node, so it could return a value whose invalidation has already been sent.
 func (c *client) forwardsReads() bool {
-	return c.state.role.Forward && !c.srv.cfg.LocalReads && !c.sess.track.on
+	return c.state.role.Forward && !c.sess.track.on
 }
 
 // runViaLog submits the segment and encodes the replies. It resubmits steps that were rejected
