@@ -115,12 +115,20 @@ func (c *Client) Pipeline(commands ...[]string) []Result {
 		if i < len(replies) {
 			r.Reply, r.Outcome, text = replies[i], outcomeOf(replies[i]), replies[i].String()
 		}
-		c.env.Event(c.name, fmt.Sprintf("%.100s -> %.100s (%v)", strings.Join(commands[i], " "), text, r.End-start))
+		c.env.Event(c.name, fmt.Sprintf("%.100s -> %.100s (%v)", commandText(commands[i]), text, r.End-start))
 		if r.Outcome != testkit.Done {
 			c.Close()
 		}
 	}
 	return results
+}
+
+// commandText formats a command for the timeline. It omits scripts, which would hide the keys.
+func commandText(args []string) string {
+	if strings.HasPrefix(args[0], "EVAL") {
+		return args[0] + " <script> " + strings.Join(args[2:], " ")
+	}
+	return strings.Join(args, " ")
 }
 
 func outcomeOf(r testkit.Reply) testkit.Outcome {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"math/rand/v2"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -13,23 +12,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/verify"
 )
 
-// testRecorder fails a test on any violation, and counts the events of each workload.
-type testRecorder struct {
-	t      *testing.T
-	mu     sync.Mutex
-	events map[string]int
-}
+// failingRecorder fails a test on any violation.
+type failingRecorder struct{ t *testing.T }
 
-func (r *testRecorder) Event(source, _ string) {
-	workload, _, _ := strings.Cut(source, "/")
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.events[workload]++
-}
+func (failingRecorder) Event(_, _ string) {}
 
-func (*testRecorder) Count(string) {}
+func (failingRecorder) Count(string) {}
 
-func (r *testRecorder) Violation(guarantee, text string) { r.t.Errorf("%s: %s", guarantee, text) }
+func (r failingRecorder) Violation(guarantee, text string) { r.t.Errorf("%s: %s", guarantee, text) }
 
 func TestWorkloadsPassAcrossFailover(t *testing.T) {
 	for _, mode := range []struct{ reads, replicas string }{{"quorum", "redis"}, {"local", "forward"}} {
@@ -55,14 +45,13 @@ func runAllWorkloads(t *testing.T, cluster *holdfasttest.Cluster, target verify.
 	t.Helper()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	recorder := &testRecorder{t: t, events: map[string]int{}}
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
 	for i, d := range verify.All() {
 		running.Go(func() {
-			w, e := d.New(), verify.NewEnv(d.Name, target, recorder, 20*time.Millisecond, seed+uint64(i))
+			w, e := d.New(), verify.NewEnv(d.Name, target, failingRecorder{t}, 20*time.Millisecond, seed+uint64(i))
 			w.Run(ctx, e)
 			w.Check(e)
 		})
@@ -71,7 +60,4 @@ func runAllWorkloads(t *testing.T, cluster *holdfasttest.Cluster, target verify.
 	cluster.Partition(cluster.Master())
 	cluster.Heal()
 	<-time.After(time.Second)
-	cancel()
-	running.Wait()
-	t.Logf("events: %v", recorder.events)
 }

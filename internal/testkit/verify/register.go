@@ -79,7 +79,7 @@ func (w *registerWorkload) step(e *Env, id int, c *Client) {
 			writes--
 		}
 	}
-	w.end(r, n, writes, slices.DeleteFunc(ops, func(op registerOp) bool { return !op.sent() })...)
+	w.end(r, n, writes, ops...)
 }
 
 func (w *registerWorkload) pipeline(c *Client, r *keyRound[registerOp], n int, mayWrite bool) []registerOp {

@@ -18,8 +18,11 @@ const roundRetention = 20 * time.Second
 // checkerClient is the first client number that is not used for load.
 const checkerClient = 8
 
+// roundOp is an operation in a round.
+type roundOp interface{ sent() bool }
+
 // keyRound is a short history of operations on keys that no other round uses.
-type keyRound[Op any] struct {
+type keyRound[Op roundOp] struct {
 	number int
 	key    string // the key, or the common prefix of the keys
 
@@ -33,7 +36,7 @@ type keyRound[Op any] struct {
 // keyRounds splits the history of a workload into rounds, which bounds both the data set and the
 // cost of a check. Nothing is lost by checking rounds separately, because a history is
 // linearizable if it is linearizable for each of several disjoint sets of keys.
-type keyRounds[Op any] struct {
+type keyRounds[Op roundOp] struct {
 	maxOps    int // per round
 	maxDoubts int // per round; relevant only to workloads that pass writes to begin
 	// reads returns one command for each key of a round. The key must be its first argument.
@@ -50,27 +53,38 @@ type keyRounds[Op any] struct {
 func (s *keyRounds[Op]) begin(e *Env, ops, writes int) *keyRound[Op] {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := &keyRound[Op]{number: -1, pending: s.maxOps}
-	if len(s.unchecked) > 0 {
-		r = s.unchecked[len(s.unchecked)-1]
+	if len(s.unchecked) == 0 {
+		s.open(e, 0)
 	}
+	r := s.unchecked[len(s.unchecked)-1]
 	if len(r.ops)+r.pending+ops > s.maxOps || r.doubts+writes > s.maxDoubts {
-		r = &keyRound[Op]{number: r.number + 1, key: fmt.Sprintf("%s:%d", e.Name, r.number+1)}
-		s.unchecked = append(s.unchecked, r)
+		r = s.open(e, r.number+1)
 	}
 	r.pending += ops
 	r.doubts += writes
 	return r
 }
 
+// open starts a new round. The caller must hold s.mu.
+func (s *keyRounds[Op]) open(e *Env, number int) *keyRound[Op] {
+	r := &keyRound[Op]{number: number, key: fmt.Sprintf("%s:%d", e.Name, number)}
+	s.unchecked = append(s.unchecked, r)
+	return r
+}
+
 // end records the operations that were sent, and releases the room that begin reserved. Writes in
 // doubt keep their room, so the caller must not include them in writes.
-func (s *keyRounds[Op]) end(r *keyRound[Op], ops, writes int, sent ...Op) {
+func (s *keyRounds[Op]) end(r *keyRound[Op], ops, writes int, results ...Op) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.pending -= ops
 	r.doubts -= writes
-	r.ops, r.lastUse = append(r.ops, sent...), clock.Mono()
+	r.lastUse = clock.Mono()
+	for _, op := range results {
+		if op.sent() {
+			r.ops = append(r.ops, op)
+		}
+	}
 }
 
 // run is like driveClients, but also checks old rounds in the background.

@@ -103,5 +103,9 @@ type Definition struct {
 func All() []Definition {
 	return []Definition{
 		{"register", func() Workload { return new(registerWorkload) }},
+		{"append", func() Workload { return new(appendWorkload) }},
+		{"bank", func() Workload { return new(bankWorkload) }},
+		{"queue", func() Workload { return new(queueWorkload) }},
+		{"lock", func() Workload { return new(lockWorkload) }},
 	}
 }
