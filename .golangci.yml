@@ -109,8 +109,8 @@ linters:
       - {path: _test\.go, linters: [forbidigo], text: 'clock|panic|logger'}
       # Tests with real processes measure real time and poll with a deadline.
       - {path: '(integration|internal/testkit)/', linters: [forbidigo], text: 'clock|condition|logger'}
-      # The testkit functions that it calls use timeouts instead of contexts.
-      - {path: 'integration/bench/', linters: [contextcheck]}
+      # The testkit functions that they call use timeouts instead of contexts.
+      - {path: 'integration/bench/|internal/testkit/verify/', linters: [contextcheck]}
       # Subtests that share a cluster run sequentially, in parallel with other tests.
       - {path: 'integration/', linters: [tparallel]}
 formatters:

@@ -162,6 +162,12 @@ func (h *appendHistory) dependencies(localReads bool) dependencyGraph {
 			}
 		}
 	}
+	h.addDataDependencies(g)
+	return g
+}
+
+// addDataDependencies adds the edges that follow from the contents of the lists.
+func (h *appendHistory) addDataDependencies(g dependencyGraph) {
 	writer := func(list, i int) int { return h.writer[appendOp{list, h.final[list][i]}] }
 	for list, elements := range h.final {
 		for i := 1; i < len(elements); i++ {
@@ -182,7 +188,6 @@ func (h *appendHistory) dependencies(localReads bool) dependencyGraph {
 			}
 		}
 	}
-	return g
 }
 
 // cycleThrough returns a shortest cycle of at least two transactions that begins with start, or
@@ -216,9 +221,9 @@ func (h *appendHistory) checkCycles(localReads bool) *anomaly {
 	if shortest == nil {
 		return nil
 	}
-	text := "each of these transactions must precede the next, and the last must precede the first"
+	lines := []string{"each of these transactions must precede the next, and the last must precede the first"}
 	for i, from := range shortest {
-		text += fmt.Sprintf("\n\t%v\n\t\tdependency: %s", h.txns[from], g[from][shortest[(i+1)%len(shortest)]])
+		lines = append(lines, h.txns[from].String(), "\tdependency: "+g[from][shortest[(i+1)%len(shortest)]])
 	}
-	return &anomaly{"P2", text}
+	return &anomaly{"P2", strings.Join(lines, "\n\t")}
 }

@@ -22,6 +22,7 @@ func (failingRecorder) Count(string) {}
 func (r failingRecorder) Violation(guarantee, text string) { r.t.Errorf("%s: %s", guarantee, text) }
 
 func TestWorkloadsPassAcrossFailover(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []struct{ reads, replicas string }{{"quorum", "redis"}, {"local", "forward"}} {
 		t.Run(mode.reads+"-"+mode.replicas, func(t *testing.T) {
 			t.Parallel()
