@@ -34,6 +34,9 @@ type Target struct {
 	// WrongClocks is set if clock faults may make cluster time inaccurate. Keys must then still
 	// stay expired, but need not expire on time.
 	WrongClocks bool
+	// StaleExpiry exempts stale reads from "never reappears" in P4: a node may then show a key as
+	// expired although the master has renewed it, or still can.
+	StaleExpiry bool
 	// Slack is added to every time limit. It is 0 in the simulator, where computing takes no time.
 	Slack time.Duration
 }
@@ -107,5 +110,11 @@ func All() []Definition {
 		{"bank", func() Workload { return new(bankWorkload) }},
 		{"queue", func() Workload { return new(queueWorkload) }},
 		{"lock", func() Workload { return new(lockWorkload) }},
+		{"expiry", func() Workload { return new(expiryWorkload) }},
+		{"cache", func() Workload { return new(cacheWorkload) }},
+		{"events", func() Workload { return new(eventsWorkload) }},
+		{"users", func() Workload { return new(usersWorkload) }},
+		{"master", func() Workload { return new(masterWorkload) }},
+		{"digest", func() Workload { return digestWorkload{} }},
 	}
 }
