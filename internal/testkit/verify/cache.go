@@ -44,7 +44,7 @@ func (w *cacheWorkload) Run(ctx context.Context, e *Env) {
 	c := e.Client(0)
 	defer c.Close()
 	// Writes are rarer than reads, so that the next write does not hide a missing invalidation.
-	for n := 0; e.pollPause(ctx) && e.pollPause(ctx); n++ {
+	for n := 0; clock.Sleep(ctx, e.Think) && e.pollPause(ctx); n++ {
 		i := e.IntN(cacheKeys)
 		if i == 0 {
 			c.Do("SET", cacheKey(e, 0), strconv.Itoa(n), "NX", "PX", strconv.Itoa(100+e.IntN(3000)))

@@ -6,19 +6,20 @@ import (
 )
 
 func TestExpiryCheckerRejectsAnomalies(t *testing.T) {
-	const ms = time.Millisecond
-	master := func(at time.Duration, present bool) sighting {
-		return sighting{source: "master", present: present, asOf: at * ms, margin: masterExpiryMargin, period: millis(at, at+1)}
+	master := func(at int, present bool) sighting {
+		return sighting{source: "master", present: present, asOf: millis(at, at).start, margin: masterExpiryMargin, period: millis(at, at+1)}
 	}
-	replica := func(at time.Duration, present bool) sighting {
+	replica := func(at int, present bool) sighting {
 		return sighting{source: "replica", present: present, stale: true, margin: replicaExpiryMargin, period: millis(at, at+1)}
 	}
 	with := func(s sighting, change func(*sighting)) sighting { change(&s); return s }
 	caughtUp := func(s *sighting) { s.asOf = s.start }
+	byRenewal := func(s *sighting) { s.renewal = true }
 	expiresAt := func(at int64) func(*sighting) { return func(s *sighting) { s.expires = at } }
 	once := []ttlWrite{{2 * time.Second, millis(0, 10)}}
 	renewed := []ttlWrite{once[0], {5 * time.Second, millis(1000, 1010)}}
 	persisted := []ttlWrite{once[0], {noExpiry, millis(1000, 1010)}}
+	revived := []ttlWrite{once[0], {time.Second, millis(3000, 3001)}}
 	inDoubt := []ttlWrite{once[0], {5 * time.Second, period{time.Second, noExpiry}}}
 	missedRenewal := []sighting{replica(500, true), replica(2100, false), master(2200, true)}
 	for name, tt := range map[string]struct {
@@ -35,8 +36,7 @@ func TestExpiryCheckerRejectsAnomalies(t *testing.T) {
 		"PERSIST lost":           {Target{}, persisted, []sighting{master(9000, false)}, "early"},
 		"in doubt, not executed": {Target{}, inDoubt, []sighting{master(2100, false)}, ""},
 		"in doubt, executed":     {Target{}, inDoubt, []sighting{master(9000, true)}, ""},
-		"renewed too late": {Target{}, []ttlWrite{once[0], {time.Second, millis(3000, 3001)}},
-			[]sighting{with(master(3000, true), func(s *sighting) { s.renewal = true })}, "late"},
+		"renewed too late":       {Target{}, revived, []sighting{with(master(3000, true), byRenewal)}, "late"},
 		"reappeared":             {Target{WrongClocks: true}, once, []sighting{master(2000, false), master(2010, true)}, "reappeared"},
 		"expire time moved":      {Target{}, once, []sighting{with(master(20, true), expiresAt(1)), with(master(30, true), expiresAt(2))}, "expire times"},
 		"replica lacks the key":  {Target{}, once, []sighting{replica(20, false), replica(30, true)}, ""},

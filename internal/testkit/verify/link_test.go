@@ -8,8 +8,8 @@ import (
 )
 
 // millis returns the period between two times in milliseconds.
-func millis(start, end time.Duration) period {
-	return period{start * time.Millisecond, end * time.Millisecond}
+func millis(start, end int) period {
+	return period{time.Duration(start) * time.Millisecond, time.Duration(end) * time.Millisecond}
 }
 
 // wantAnomaly fails unless a checker's result, an error or a list of anomalies, contains want. If

@@ -67,7 +67,7 @@ func (w *usersWorkload) Run(ctx context.Context, e *Env) {
 	for n := 0; e.Pause(ctx); n++ {
 		u := &testUser{name: fmt.Sprint(e.Name, "-", n), revocation: revocations()[e.IntN(len(revocations()))]}
 		grant := []string{"ACL", "SETUSER", u.name, "on", ">" + userPassword, "~" + e.Name + ":*", "+get", "+set", "+role"}
-		// A grant that is in doubt could take effect after the revocation, so its user is abandoned.
+		// A grant in doubt could take effect after the revocation, so its user is abandoned.
 		if administer(e, grant...) {
 			w.exercise(ctx, e, u)
 		}
