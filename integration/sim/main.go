@@ -1,0 +1,138 @@
+//go:build linux
+
+// Sim searches for defects by deterministic simulation. Each seed describes a cluster, workloads and
+// a schedule of faults, and runs in a process of its own. See docs/testing.md.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/pflag"
+)
+
+type options struct {
+	seed, first, seeds uint64
+	omit               []int
+	twice, keepGoing   bool
+	patch              string
+	mutants            bool
+	out                string
+}
+
+func main() {
+	var o options
+	pflag.Uint64Var(&o.seed, "seed", 0, "replay this seed and write its timeline")
+	pflag.IntSliceVar(&o.omit, "omit", nil, "with --seed, omit these workloads and faults")
+	pflag.Uint64Var(&o.seeds, "seeds", 100, "number of consecutive seeds to run")
+	pflag.Uint64Var(&o.first, "first", 0, "the first seed (default random, or 1 with --mutants)")
+	pflag.BoolVar(&o.twice, "twice", false, "run each seed twice and compare the traces")
+	pflag.BoolVar(&o.keepGoing, "keep-going", false, "list all failing seeds instead of shrinking the first")
+	pflag.StringVar(&o.patch, "patch", "", "apply this patch to the product first")
+	pflag.BoolVar(&o.mutants, "mutants", false, "search for a failing seed with each of the patches given as arguments")
+	pflag.StringVar(&o.out, "out", "bin/sim", "directory for timelines")
+	pflag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := o.run(ctx, os.Stdout, pflag.Args())
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "sim:", err)
+		os.Exit(1)
+	}
+}
+
+func (o *options) run(ctx context.Context, w io.Writer, patches []string) error {
+	if o.mutants {
+		return o.killMutants(ctx, w, patches)
+	}
+	s, err := newSimulator(ctx, o.patch)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	if o.seed != 0 {
+		return o.replay(ctx, w, s, trial{o.seed, o.omit})
+	}
+	if o.first == 0 {
+		o.first = 1 + rand.Uint64N(1e12) //nolint:gosec // not a secret
+	}
+	fmt.Fprintf(w, "running seeds %d to %d\n", o.first, o.first+o.seeds-1)
+	var sum summary
+	for r := range s.search(ctx, sequence(o.first, o.seeds), o.twice) {
+		sum.add(&r)
+		if r.Guarantee == "" || ctx.Err() != nil {
+			continue
+		}
+		fmt.Fprintf(w, "seed %d failed: %s: %s\n", r.Seed, r.Guarantee, r.Violation)
+		if !o.keepGoing {
+			break
+		}
+	}
+	if len(sum.failed) > 0 && !o.keepGoing && ctx.Err() == nil {
+		fmt.Fprintln(w, "shrinking")
+		_ = o.replay(ctx, w, s, s.shrink(ctx, &sum.failed[0])) // reported below
+	} else {
+		sum.print(w)
+	}
+	return errors.Join(ctx.Err(), sum.check())
+}
+
+// replay runs one trial, and describes it and its outcome.
+func (o *options) replay(ctx context.Context, w io.Writer, s *simulator, t trial) error {
+	timeline := filepath.Join(o.out, fmt.Sprint(t.seed, ".log"))
+	if err := os.MkdirAll(o.out, 0o750); err != nil {
+		return err
+	}
+	r := s.run(ctx, t, timeline)
+	fmt.Fprintf(w, "seed %d: %s\n", t.seed, r.World)
+	for _, i := range t.kept(len(r.Steps)) {
+		fmt.Fprintf(w, "%5d  %s\n", i, r.Steps[i])
+	}
+	command := t.command()
+	if o.patch != "" {
+		command += " PATCH=" + o.patch
+	}
+	fmt.Fprintf(w, "simulated %.0f s, trace %016x\ntimeline: %s\nreplay:   %s\n", r.Simulated.Seconds(), r.Trace, timeline, command)
+	if r.Guarantee != "" {
+		return fmt.Errorf("%s: %s", r.Guarantee, r.Violation)
+	}
+	return nil
+}
+
+// killMutants reports how many seeds it takes to detect each deliberate bug.
+func (o *options) killMutants(ctx context.Context, w io.Writer, patches []string) error {
+	var errs []error
+	for _, patch := range patches {
+		verdict, err := o.killMutant(ctx, patch)
+		if err != nil {
+			verdict = "NOT CAUGHT"
+			errs = append(errs, fmt.Errorf("%s: %w", patch, err))
+		}
+		fmt.Fprintf(w, "%-36s %.160s\n", strings.TrimSuffix(filepath.Base(patch), ".patch"), verdict)
+	}
+	return errors.Join(errs...)
+}
+
+func (o *options) killMutant(ctx context.Context, patch string) (string, error) {
+	s, err := newSimulator(ctx, patch)
+	if err != nil {
+		return "", err
+	}
+	defer s.close()
+	first := max(o.first, 1)
+	for r := range s.search(ctx, sequence(first, o.seeds), false) {
+		if r.Guarantee != "" && ctx.Err() == nil {
+			text, _, _ := strings.Cut(r.Violation, "\n")
+			return fmt.Sprintf("caught after %3d seeds  %s: %s", r.Seed-first+1, r.Guarantee, text), nil
+		}
+	}
+	return "", errors.Join(ctx.Err(), fmt.Errorf("%d seeds passed", o.seeds))
+}

@@ -1,0 +1,200 @@
+//go:build linux
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/holdfast/holdfast/integration/sim/overlay"
+	"github.com/holdfast/holdfast/integration/sim/report"
+)
+
+const (
+	runnerPackage = "./integration/sim/runner"
+	// runTimeout ends a run in which a goroutine spins, so that simulated time cannot advance.
+	runTimeout = 5 * time.Minute
+)
+
+// simulator runs seeds. It is safe for concurrent use.
+type simulator struct{ dir, runner string }
+
+// newSimulator builds the runner. If patch is not empty, it is applied to the product.
+func newSimulator(ctx context.Context, patch string) (*simulator, error) {
+	dir, err := os.MkdirTemp("", "holdfast-sim-")
+	if err != nil {
+		return nil, err
+	}
+	s := &simulator{dir, filepath.Join(dir, "runner")}
+	if err := overlay.Build(ctx, runnerPackage, patch, s.runner); err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *simulator) close() { _ = os.RemoveAll(s.dir) }
+
+// A trial is a seed without some of its steps.
+type trial struct {
+	seed uint64
+	omit []int // indexes into report.Run.Steps
+}
+
+// kept returns the indexes of the steps that are not omitted.
+func (t trial) kept(steps int) (list []int) {
+	for i := range steps {
+		if !slices.Contains(t.omit, i) {
+			list = append(list, i)
+		}
+	}
+	return list
+}
+
+func (t trial) omitList() string {
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint(slices.Sorted(slices.Values(t.omit))), "[]"), " ", ",")
+}
+
+func (t trial) command() string {
+	if len(t.omit) == 0 {
+		return fmt.Sprint("make sim SEED=", t.seed)
+	}
+	return fmt.Sprintf("make sim SEED=%d OMIT=%s", t.seed, t.omitList())
+}
+
+// run runs one trial, and writes its timeline to the named file unless the name is empty. A panic
+// or a timeout is reported as a violation.
+func (s *simulator) run(ctx context.Context, t trial, timeline string) report.Run {
+	ctx, cancel := context.WithTimeout(ctx, runTimeout)
+	defer cancel()
+	// The path has a fixed length because it can appear in messages between nodes.
+	dir := fmt.Sprintf("/dev/shm/holdfast-sim-%016x", rand.Uint64()) //nolint:gosec // Mkdir fails if it exists
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return report.Run{Seed: t.seed, Guarantee: "simulator", Violation: err.Error()}
+	}
+	defer os.RemoveAll(dir)
+	args := []string{"--seed", strconv.FormatUint(t.seed, 10), "--dir", dir, "--timeline", timeline}
+	if len(t.omit) > 0 {
+		args = append(args, "--omit", t.omitList())
+	}
+	var stdout, stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, s.runner, args...) //nolint:gosec // built by newSimulator
+	cmd.Env = []string{"GOMAXPROCS=1", "TZ=UTC", "TMPDIR=" + dir}
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the stacks
+	err := cmd.Run()
+	r := report.Run{Seed: t.seed}
+	for d := json.NewDecoder(&stdout); d.More() && d.Decode(&r) == nil; { // the plan, then the result
+	}
+	if err != nil {
+		r.Guarantee, r.Violation = "panic", fmt.Sprintf("%.4000s(%v)", stderr.String(), errors.Join(err, ctx.Err()))
+	}
+	return r
+}
+
+func sequence(first, count uint64) []trial {
+	trials := make([]trial, count)
+	for i := range trials {
+		trials[i].seed = first + uint64(i)
+	}
+	return trials
+}
+
+// search runs trials on all CPUs and yields the results in order. If twice is set, it runs each
+// trial again and reports a difference as a violation.
+func (s *simulator) search(ctx context.Context, trials []trial, twice bool) iter.Seq[report.Run] {
+	return func(yield func(report.Run) bool) {
+		var workers sync.WaitGroup
+		defer workers.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		jobs, results := make(chan int, len(trials)), make([]chan report.Run, len(trials))
+		for i := range trials {
+			jobs <- i
+			results[i] = make(chan report.Run, 1)
+		}
+		close(jobs)
+		for range runtime.GOMAXPROCS(0) {
+			workers.Go(func() {
+				for i := range jobs {
+					if ctx.Err() == nil {
+						results[i] <- s.runChecked(ctx, trials[i], twice)
+					}
+				}
+			})
+		}
+		for _, result := range results {
+			select {
+			case <-ctx.Done():
+				return
+			case r := <-result:
+				if !yield(r) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (s *simulator) runChecked(ctx context.Context, t trial, twice bool) report.Run {
+	r := s.run(ctx, t, "")
+	if twice {
+		if again := s.run(ctx, t, ""); again.Trace != r.Trace {
+			r.Guarantee, r.Violation = "determinism", fmt.Sprintf("the traces are %016x and %016x", r.Trace, again.Trace)
+		}
+	}
+	return r
+}
+
+// shrink omits steps from a failed run for as long as it still violates the same guarantee.
+func (s *simulator) shrink(ctx context.Context, failed *report.Run) trial {
+	return shrink(failed.Seed, len(failed.Steps), func(candidates []trial) int {
+		i := 0
+		for r := range s.search(ctx, candidates, false) {
+			if r.Guarantee == failed.Guarantee && ctx.Err() == nil {
+				return i
+			}
+			i++
+		}
+		return -1
+	})
+}
+
+// shrink implements delta debugging (Zeller and Hildebrandt, 2002): it tries to omit ever smaller
+// chunks of steps, starting at the end. firstFailing returns the index of the first candidate that
+// still fails, or -1.
+//
+// Omitting a step also changes the timing of everything after it, so a failure that depends on a
+// narrow race may keep steps that are not its cause.
+func shrink(seed uint64, steps int, firstFailing func(candidates []trial) int) trial {
+	best := trial{seed: seed}
+	for size := (steps + 1) / 2; size > 0; {
+		var candidates []trial
+		kept := best.kept(steps)
+		slices.Reverse(kept)
+		for chunk := range slices.Chunk(kept, size) {
+			candidates = append(candidates, trial{seed, slices.Concat(best.omit, chunk)})
+		}
+		if i := firstFailing(candidates); i >= 0 {
+			best = candidates[i]
+		} else {
+			size /= 2
+		}
+	}
+	return best
+}

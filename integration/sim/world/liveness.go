@@ -1,0 +1,158 @@
+//go:build linux
+
+package world
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/ha/status"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/testkit/verify"
+)
+
+// Time limits, from P8 in docs/consistency.md unless noted otherwise.
+const (
+	failoverLimit = 2 * time.Second
+	hungDiskLimit = 5 * time.Second
+	// recoveryLimit applies when all faults have ended. It allows for restarts, and for the
+	// retransmission of packets that a partition dropped.
+	recoveryLimit = 5 * time.Second
+	// healthLimit is how long the nodes may then take to catch up and to report as healthy. A slow
+	// disk or a stepped clock is reported for about a minute.
+	healthLimit = 3 * time.Minute
+	// detectionLimit is how long status may overlook a failure.
+	detectionLimit = 5 * time.Second
+)
+
+// write returns how long it took until some node acknowledged a write, or false if none did within
+// limit. It starts a new attempt on every node at short intervals, so that a node that does not
+// answer delays nothing.
+func (c *cluster) write(limit time.Duration, servers []*server) (time.Duration, bool) {
+	const interval = 25 * time.Millisecond
+	start, done := clock.Mono(), make(chan struct{}, 1)
+	for clock.Mono()-start <= limit {
+		for _, s := range servers {
+			go func() {
+				if _, err := s.query("SET", "probe", "1"); err == nil && len(done) == 0 {
+					done <- struct{}{}
+				}
+			}()
+		}
+		select {
+		case <-done:
+			return clock.Mono() - start, true
+		case <-time.After(interval):
+		}
+	}
+	return limit, false
+}
+
+// startMonitoring starts to compare the reported status with the truth.
+func (c *cluster) startMonitoring() {
+	ctx, cancel := context.WithCancel(context.Background())
+	c.stopMonitoring = cancel
+	go func() {
+		for clock.Sleep(ctx, rand.N(6*time.Second)) {
+			go c.checkStatus(c.servers[rand.N(len(c.servers))])
+		}
+	}()
+}
+
+// checkStatus checks that a node does not report a healthy cluster while a member has been silent
+// for some time, or while writes have been failing for some time.
+func (c *cluster) checkStatus(s *server) {
+	_, writable := c.write(detectionLimit, c.servers)
+	asked := clock.Mono()
+	silent := slices.DeleteFunc(slices.Clone(c.servers), func(s *server) bool { return !s.silent() || asked-s.silentSince < detectionLimit })
+	st, err := s.status()
+	if err != nil || st.Verdict.Level != status.Healthy {
+		c.Count("check: status was not healthy")
+		return
+	}
+	c.Count("check: status was healthy")
+	for _, down := range silent {
+		if down.silent() && down.silentSince < asked && slices.ContainsFunc(st.Nodes, func(n status.Node) bool { return n.ID == down.ID }) {
+			c.Violation("status", fmt.Sprintf("%s reports %q, but %s has been silent for %v", s.ID, st.Verdict.Advice, down.ID, asked-down.silentSince))
+		}
+	}
+	if writable || c.readOnly > 0 {
+		return
+	}
+	if _, writable = c.write(failoverLimit, c.servers); !writable && c.readOnly == 0 {
+		c.Violation("status", fmt.Sprintf("%s reported %q at %v, in the middle of a write outage", s.ID, st.Verdict.Advice, asked))
+	}
+}
+
+// checkRecovery runs when all faults have ended.
+func (c *cluster) checkRecovery() {
+	if c.readOnly == 0 {
+		if _, ok := c.write(recoveryLimit, c.servers); !ok {
+			c.Violation("P8", fmt.Sprintf("no write succeeded within %v after the faults ended", recoveryLimit))
+		}
+	}
+	if c.plan.wrongClocks {
+		c.await("P8", "the cluster time", time.Minute, c.adoptClusterTime)
+	}
+	c.await("P8", "a healthy cluster after the faults ended", healthLimit, c.healthy)
+}
+
+// adoptClusterTime sets the wall clocks to cluster time, which may have followed wrong clocks and
+// would take hours to return.
+func (c *cluster) adoptClusterTime() error {
+	m := c.master()
+	if m == nil {
+		return errNoMaster
+	}
+	now := m.life.node.State().Time
+	if now == 0 {
+		return errors.New(m.ID + " does not know it")
+	}
+	for _, s := range c.servers {
+		s.host.Clock.SetWall(time.UnixMilli(now))
+	}
+	return nil
+}
+
+// checkFailoverTime makes the master of a healthy cluster fail, and times the write outage.
+func (c *cluster) checkFailoverTime() {
+	m := c.master()
+	if len(c.servers) < 3 || c.readOnly > 0 || m == nil {
+		return
+	}
+	time.Sleep(rand.N(time.Second))
+	limit, others := failoverLimit, c.except(m)
+	cause, undo := []string{"crash", "power loss", "pause", "partition", "hung disk"}[rand.N(5)], m.release
+	c.Event("FAULT", "timed failover: "+cause+" of "+m.ID)
+	switch cause {
+	case "crash":
+		m.crash()
+	case "power loss":
+		m.losePower(0)
+	case "pause":
+		m.pause()
+		undo = m.resume
+	case "partition":
+		undo = cut(c.linksBetween(hostsOf(m), hostsOf(others...)))
+	case "hung disk":
+		m.disk.Hangs++
+		limit, others, undo = hungDiskLimit, c.servers, func() { m.disk.Hangs-- }
+	}
+	outage, ok := c.write(limit, others)
+	if !ok {
+		c.Violation("P8", fmt.Sprintf("no write succeeded within %v after a %s of the master", limit, cause))
+	}
+	if c.Count("check: timed failover"); limit == failoverLimit {
+		c.result.Failovers = append(c.result.Failovers, outage)
+	}
+	undo()
+	c.await("P8", "a healthy cluster after a failover", healthLimit, c.healthy)
+}
+
+func (c *cluster) checkDigests() {
+	verify.CompareDigests(verify.NewEnv("digest", c.target, c, c.plan.think, 0))
+}

@@ -1,0 +1,149 @@
+//go:build linux
+
+package world
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/sys/clock"
+)
+
+// operations are the procedures of docs/guides, which an operator performs while other faults
+// continue.
+var operations = []*fault{
+	{name: "handover", fits: replicated, inject: func(f *injection) {
+		command := pick(f.rand, []string{"FAILOVER"}, []string{"RAFT", "TRANSFER"}, []string{"RAFT", "TRANSFER", f.victim().ID})
+		f.begin("%s", strings.Join(command, " "))
+		_ = f.admin(command...) // may be rejected
+	}},
+	{name: "snapshot", inject: func(f *injection) {
+		s := f.victim()
+		f.begin("%s", s.ID)
+		_ = s.admin("BGSAVE") // the node may be down
+	}},
+	{name: "wiped disk", fits: replicated, inject: exclusive(wipeDisk)},
+	{name: "node added and removed", inject: exclusive(func(f *injection) {
+		f.begin("%s", f.join().ID)
+		f.eventually("the new node to become a voter", f.complete)
+		f.hold()
+		f.remove(f.victim())
+	})},
+	{name: "node replaced", inject: exclusive(func(f *injection) {
+		old, s := f.victim(), f.join()
+		f.begin("%s by %s", old.ID, s.ID)
+		f.remove(old, "RAFT", "REPLACE", old.ID, s.ID)
+	})},
+	{name: "node demoted and promoted", fits: replicated, inject: exclusive(func(f *injection) {
+		s := f.victim()
+		f.begin("%s", s.ID)
+		_ = f.admin("RAFT", "DEMOTE", s.ID) // may be rejected
+		f.hold()
+		f.eventually(s.ID+" to be promoted", func() error {
+			_ = f.admin("RAFT", "PROMOTE", s.ID) // fails if s is a voter
+			return f.complete()
+		})
+	})},
+	{name: "rolling upgrade", fits: func(p *plan) bool { return p.oldRelease }, inject: exclusive(upgrade)},
+}
+
+// exclusive wraps an operation that starts only from a complete cluster, and that ends when the
+// cluster is complete again.
+func exclusive(operation func(f *injection)) func(f *injection) {
+	return func(f *injection) {
+		if f.changing || f.wrongTime && !f.plan.wrongClocks {
+			return
+		}
+		f.changing = true
+		defer func() { f.changing = false }()
+		if f.complete() == nil {
+			operation(f)
+			f.eventually("the cluster to be complete after: "+f.name, f.complete)
+		}
+	}
+}
+
+// eventually is like await for a condition that other faults may delay until they end.
+func (w *world) eventually(what string, check func() error) {
+	const afterFaults = 4 * time.Minute // for the longest fault, and for the recovery from it
+	w.await("P8", what, max(0, w.faultsEnd-clock.Mono())+afterFaults, check)
+}
+
+func wipeDisk(f *injection) {
+	f.takeDown(func(s *server) {
+		s.host.PowerOff()
+		s.crash()
+		f.must(s.disk.Wipe())
+	}, f.victim())
+}
+
+// join starts a new node that asks to join the cluster.
+func (c *cluster) join() *server {
+	var addrs []string
+	for _, s := range c.servers {
+		addrs = append(addrs, s.addr(raftPort))
+	}
+	oldRelease := slices.ContainsFunc(c.servers, func(s *server) bool { return s.oldRelease })
+	s := c.addServer()
+	s.directives = []string{"raft-announce " + s.addr(raftPort), "join " + strings.Join(addrs, ",")}
+	s.oldRelease = oldRelease
+	s.start()
+	return s
+}
+
+// remove repeats a command, by default RAFT REMOVE, until s is no longer a member. It then retires
+// the server.
+func (c *cluster) remove(s *server, command ...string) {
+	if command == nil {
+		command = []string{"RAFT", "REMOVE", s.ID}
+	}
+	s.mayFail++ // a removed node exits with an error
+	c.eventually(s.ID+" to be removed", func() error {
+		err := c.admin(command...)
+		if err != nil && strings.Contains(err.Error(), "not a member") {
+			return nil // an earlier attempt succeeded
+		}
+		return err
+	})
+	c.servers = c.except(s)
+	s.crash()
+	// Update the lists of addresses, which a node needs after it has lost its disk.
+	var addrs []string
+	for _, s := range c.servers {
+		addrs = append(addrs, s.addr(raftPort))
+	}
+	for _, s := range c.servers {
+		if strings.HasPrefix(s.directives[0], "raft-announce") {
+			s.directives[1] = "join " + strings.Join(addrs, ",")
+		}
+	}
+}
+
+// upgrade installs the new release on one node after another. APPEND behaves differently at the new
+// apply level, so the digests differ unless all nodes switch at the same log index.
+func upgrade(f *injection) {
+	old := slices.DeleteFunc(slices.Clone(f.servers), func(s *server) bool { return !s.oldRelease })
+	if len(old) == 0 {
+		return
+	}
+	f.begin("%s", names(old))
+	for _, s := range old {
+		s.stop()
+		s.oldRelease = false
+		s.release()
+		f.eventually(s.ID+" to return", func() error {
+			_ = f.admin("APPEND", "upgrade", "x") // the outcome does not matter
+			return f.complete()
+		})
+	}
+	f.eventually("the apply level to be raised", func() error {
+		_ = f.admin("APPEND", "upgrade", "x")
+		reply, err := f.victim().query("INFO", "raft")
+		if err == nil && !strings.Contains(string(reply.Text), "raft_apply_level:2") {
+			return fmt.Errorf("INFO shows %q", reply.Text)
+		}
+		return err
+	})
+}
