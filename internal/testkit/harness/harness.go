@@ -45,6 +45,18 @@ func StartCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
 	return testkit.StartCluster(t, opts)
 }
 
+// StableTimeout is the election timeout of a stable cluster.
+const StableTimeout = 2 * time.Second
+
+// StartStableCluster is like StartCluster, but the election timeout is so long that a busy machine
+// causes no election. In exchange, startup, a node restart and an unplanned failover each take a
+// few seconds, so the test should run in parallel with others.
+func StartStableCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
+	t.Helper()
+	opts.Args = append([]string{"--election-timeout", StableTimeout.String()}, opts.Args...)
+	return StartCluster(t, opts)
+}
+
 // Quantile returns the q-quantile of values. For q = 1 that is the maximum.
 func Quantile[T cmp.Ordered](values []T, q float64) T {
 	sorted := slices.Sorted(slices.Values(values))
