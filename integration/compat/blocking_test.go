@@ -93,17 +93,15 @@ func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 // Changing the cluster secret replaces the connections between nodes. Workers stay blocked.
 func TestWorkersStayBlockedDuringSecretRotation(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Retry(t, 3, func(t testing.TB) { // an unexpected election unblocks the workers
-		c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-		at := c.WaitHealthy(harness.Timeout)
-		producer := testkit.MustDial(t, c.Nodes[at].Addr())
-		worker := startBlocked(t, c.Nodes[(at+1)%3], "BRPOP", queues[0], "0")
-		producer.MustDo(t, "RAFT", "SECRET", "another-secret-for-this-test")
-		producer.MustDo(t, "LPUSH", queues[0], "job")
-		if r, err := worker.Read(); err != nil || len(r.Elems) != 2 {
-			t.Errorf("the worker got %s, %v", r, err)
-		}
-	})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	at := c.WaitHealthy(harness.Timeout)
+	producer := testkit.MustDial(t, c.Nodes[at].Addr())
+	worker := startBlocked(t, c.Nodes[(at+1)%3], "BRPOP", queues[0], "0")
+	producer.MustDo(t, "RAFT", "SECRET", "another-secret-for-this-test")
+	producer.MustDo(t, "LPUSH", queues[0], "job")
+	if r, err := worker.Read(); err != nil || len(r.Elems) != 2 {
+		t.Errorf("the worker got %s, %v", r, err)
+	}
 }
 
 // consumers pops elements from the queues and records them.

@@ -48,7 +48,7 @@ func TestClusterClientsKeepWorking(t *testing.T) {
 		s.StartClients(try, libraries, nodes, deployment.DefaultCredentials)
 		s.WaitRecovered(try, testkit.Now())
 		for _, c := range s.Clients {
-			testkit.Retry(try, 3, func(t testing.TB) { s.CheckReplicaReads(t, c) })
+			s.CheckReplicaReads(try, c)
 		}
 		s.RunStep(try, s.Crash)
 		s.RunStep(try, s.HandOver)

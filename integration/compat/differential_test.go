@@ -30,21 +30,19 @@ func TestRandomCommandsOverSockets(t *testing.T) {
 
 func compareRandomCommands(t *testing.T, size, rounds int, d dice.Dice) {
 	t.Helper()
-	server, c := differential.StartRedis(t), harness.StartCluster(t, testkit.ClusterOptions{Size: size})
+	server, c := differential.StartRedis(t), harness.StartStableCluster(t, testkit.ClusterOptions{Size: size})
+	p := differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, server.Addr())}
 	start := time.Now()
 	round, differences := 0, 0
 	for ; round < rounds && differences < 10; round++ {
 		commands, proto := d.Commands(differential.CommandsPerRound), 2+round%2
-		testkit.Retry(t, 3, func(try testing.TB) { // a busy machine may cause elections
-			p := differential.Pair{Holdfast: harness.DialMaster(try, c), Redis: testkit.MustDial(try, server.Addr())}
-			p.Do(try, []string{"HELLO", strconv.Itoa(proto)})
-			if p.Diff(try, commands) == "" {
-				return
-			}
-			differences++
-			commands = dice.Shrink(commands, func(c [][]string) bool { return p.Diff(try, c) != "" })
-			t.Errorf("round %d, RESP%d:\n%s%s", round, proto, dice.Format(commands), p.Diff(try, commands))
-		})
+		p.Do(t, []string{"HELLO", strconv.Itoa(proto)})
+		if p.Diff(t, commands) == "" {
+			continue
+		}
+		differences++
+		commands = dice.Shrink(commands, func(c [][]string) bool { return p.Diff(t, c) != "" })
+		t.Errorf("round %d, RESP%d:\n%s%s", round, proto, dice.Format(commands), p.Diff(t, commands))
 	}
 	t.Logf("%d commands in %s", round*differential.CommandsPerRound, time.Since(start).Round(time.Second))
 }

@@ -12,18 +12,13 @@ import (
 
 // On an idle cluster, replicas and client-side caches reflect each write immediately.
 func TestIdleReplicasAreUpToDate(t *testing.T) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{NodeArgs: func(int) []string { return []string{"--dir", testkit.MemoryDir(t)} }})
+	harness.Parallel(t)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{NodeArgs: func(int) []string { return []string{"--dir", testkit.MemoryDir(t)} }})
 	at := c.WaitHealthy(harness.Timeout)
 	replicas := []string{c.Nodes[(at+1)%3].Addr(), c.Nodes[(at+2)%3].Addr()}
-	t.Run("WAIT", func(t *testing.T) {
-		testkit.Retry(t, harness.Attempts(), func(t testing.TB) { checkWaitCounts(t, harness.DialMaster(t, c)) })
-	})
-	t.Run("replicas", func(t *testing.T) {
-		testkit.Retry(t, harness.Attempts(), func(t testing.TB) { checkReplicaLag(t, harness.DialMaster(t, c), replicas) })
-	})
-	t.Run("caches", func(t *testing.T) {
-		testkit.Retry(t, harness.Attempts(), func(t testing.TB) { checkInvalidations(t, c, replicas[0]) })
-	})
+	t.Run("WAIT", func(t *testing.T) { checkWaitCounts(t, harness.DialMaster(t, c)) })
+	t.Run("replicas", func(t *testing.T) { checkReplicaLag(t, harness.DialMaster(t, c), replicas) })
+	t.Run("caches", func(t *testing.T) { checkInvalidations(t, c, replicas[0]) })
 }
 
 // checkWaitCounts checks that WAIT and WAITAOF count a replica as soon as a write is acknowledged
@@ -43,7 +38,8 @@ func checkWaitCounts(t testing.TB, m *testkit.Client) {
 	}
 }
 
-// checkReplicaLag checks that the median time for a write to appear on a replica is at most 5 ms.
+// checkReplicaLag checks that a write appears on a replica without waiting for the next heartbeat.
+// In full test runs, the median lag must be at most 5 ms.
 func checkReplicaLag(t testing.TB, m *testkit.Client, replicas []string) {
 	t.Helper()
 	var took []time.Duration
@@ -63,8 +59,9 @@ func checkReplicaLag(t testing.TB, m *testkit.Client, replicas []string) {
 	}
 	slices.Sort(took)
 	t.Logf("replica lag: median %v, max %v", took[len(took)/2], took[len(took)-1])
-	if median := took[len(took)/2]; median > 5*time.Millisecond {
-		t.Errorf("median replica lag = %v, want at most 5ms", median)
+	limit := harness.Pick(harness.StableTimeout/20, 5*time.Millisecond)
+	if median := took[len(took)/2]; median > limit {
+		t.Errorf("median replica lag = %v, want at most %v", median, limit)
 	}
 }
 

@@ -15,16 +15,8 @@ import (
 // P8: a replica behaves like a Redis replica: it rejects writes and gives the same replies to other
 // commands.
 func TestReplicaRepliesMatchRedis(t *testing.T) {
-	harness.Parallel(t)
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	// Retry, because an election may promote the replica.
-	testkit.Retry(t, 3, func(t testing.TB) { compareReplicas(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
-}
-
-func compareReplicas(t testing.TB, c *testkit.Cluster) {
-	t.Helper()
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	primary := testkit.StartRedis(t)
 	reference := testkit.StartReplica(t, primary)
 	at := c.WaitMaster(harness.Timeout)
@@ -85,15 +77,8 @@ func sections(text string) map[string][]string {
 // and tools read. The sections shared with Redis have no extra fields, except for those that are
 // listed in holdfastFields or have "holdfast" in their name.
 func TestInfoFieldsMatchRedis(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	// Retry, because an election closes the old master's connections.
-	testkit.Retry(t, 3, func(t testing.TB) { compareInfo(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
-}
-
-func compareInfo(t testing.TB, c *testkit.Cluster) {
-	t.Helper()
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	oracle := testkit.StartRedis(t)
 	theirClient, ourClient := testkit.MustDial(t, oracle.Addr()), harness.DialMaster(t, c)
 	for _, client := range []*testkit.Client{theirClient, ourClient} {
@@ -160,15 +145,8 @@ var holdfastFields = []string{"go_version", "node_id", "pending_output_bytes", "
 // The metrics port serves health endpoints for load balancers, and metrics under the names that
 // Redis dashboards use. Every healthy node is live and ready, and exactly one is the leader.
 func TestMetricsAndHealthEndpoints(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	// Retry, because no node is ready during an election.
-	testkit.Retry(t, 3, func(t testing.TB) { checkEndpoints(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
-}
-
-func checkEndpoints(t testing.TB, c *testkit.Cluster) {
-	t.Helper()
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	m := harness.DialMaster(t, c)
 	m.MustDo(t, "SET", "a", "b", "EX", "100")
 	m.MustDo(t, "GET", "a")

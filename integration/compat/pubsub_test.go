@@ -61,13 +61,8 @@ const lastMessage = "end"
 // Subscriptions on the surviving nodes stay intact: a plain client, go-redis and redis-py each
 // receive every acknowledged message exactly once and in the same order.
 func TestSubscriptionsOutliveTheMaster(t *testing.T) {
-	harness.Parallel(t)
-	testkit.Retry(t, harness.Attempts(), func(t testing.TB) { checkSubscriptions(t) })
-}
-
-func checkSubscriptions(t testing.TB) {
-	t.Helper()
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	var left []*testkit.Node
 	for i, n := range c.Nodes {
@@ -98,10 +93,10 @@ func checkSubscriptions(t testing.TB) {
 	for _, p := range all {
 		publishing.Go(func() { p.run(&stop) })
 	}
-	time.Sleep(harness.Pick(time.Second, 5*time.Second)) // publish for a while before the kill
+	time.Sleep(time.Second) // publish for a while before the kill
 	c.Nodes[at].Kill9()
 	c.WaitMaster(harness.Timeout)
-	time.Sleep(harness.Pick(time.Second, 5*time.Second)) // keep publishing after the failover
+	time.Sleep(time.Second) // keep publishing after the failover
 	stop.Store(true)
 	publishing.Wait()
 	harness.NewRetryClient(t, c).MustDo(t, "PUBLISH", "c", lastMessage)
@@ -197,12 +192,7 @@ func subscribePython(t testing.TB, n *testkit.Node) func() []string {
 // expiry scan.
 func TestSpringSessionReceivesExpiredEvents(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Retry(t, harness.Attempts(), func(t testing.TB) { checkSpringSession(t) })
-}
-
-func checkSpringSession(t testing.TB) {
-	t.Helper()
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	m := harness.DialMaster(t, c)
 	if r := m.MustDo(t, "CONFIG", "GET", "notify-keyspace-events"); string(r.Elems[1].Text) != "" {
 		t.Fatalf("keyspace events are already enabled: %v", r)
@@ -232,11 +222,11 @@ func checkExpiredEvents(t testing.TB, m *testkit.Client, n *testkit.Node) {
 		m.MustDo(t, "PUBLISH", "spring:session:event:0:created:"+fmt.Sprint(i), "session")
 		m.MustDo(t, "APPEND", key, "")
 		m.MustDo(t, "PEXPIRE", key, "30")
-		time.Sleep(31 * time.Millisecond)
-		accessed := testkit.Now()
-		if r := m.MustDo(t, "EXISTS", key); r.Int() != 0 {
-			t.Fatalf("expired session still exists")
-		}
+		var accessed time.Duration
+		testkit.Eventually(t, harness.Timeout, "the session expires", func() error {
+			accessed = testkit.Now()
+			return testkit.Check(m.MustDo(t, "EXISTS", key).Int() == 0, "%s still exists", key)
+		})
 		for _, want := range []string{"session", key} {
 			r, err := sub.ReadWithin(harness.Timeout)
 			if err != nil || string(r.Elems[3].Text) != want {
@@ -245,12 +235,10 @@ func checkExpiredEvents(t testing.TB, m *testkit.Client, n *testkit.Node) {
 		}
 		late = append(late, testkit.Now()-accessed)
 	}
-	// Short runs get a looser limit because other tests share the machine.
-	limit := harness.Pick(time.Second, 10*time.Millisecond)
-	if median := harness.Quantile(late, 0.5); median > limit {
+	median := harness.Quantile(late, 0.5)
+	t.Logf("event delay: median %v, max %v", median, harness.Quantile(late, 1))
+	if harness.Long() && median > 10*time.Millisecond {
 		t.Errorf("median delay of the expired event = %v", median)
-	} else {
-		t.Logf("event delay: median %v, max %v", median, harness.Quantile(late, 1))
 	}
 }
 
@@ -292,7 +280,7 @@ func TestKeyspaceEventsMatchRedis(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Run(s.Name, func(t *testing.T) {
-			testkit.Retry(t, 5, func(t testing.TB) {
+			testkit.Retry(t, 5, func(t testing.TB) { // on a busy machine, keys expire too early
 				session, err := script.Watch(addr, 3)
 				if err != nil {
 					t.Fatal(err)

@@ -375,11 +375,7 @@ func querySentinel(t testing.TB, c *testkit.Client, line string, p endpoint) tes
 // differs.
 func TestSentinelInfoCacheAndHelpMatchRedis(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Retry(t, 3, compareInfoCacheAndHelp)
-}
-
-func compareInfoCacheAndHelp(t testing.TB) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	o := startOracle(t)
 	o.waitFlags(t, o.sentinels[0].Addr(), "slave slave", "sentinel sentinel")
 	testkit.Eventually(t, 20*time.Second, "Redis Sentinel has cached INFO for all instances", func() error {

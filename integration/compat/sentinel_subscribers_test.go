@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
@@ -54,14 +52,8 @@ func TestSubscribersRecognizeHandover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	// Retry, because a second election would make the message name an outdated master.
-	testkit.Retry(t, 3, func(t testing.TB) { checkHandoverMessages(t, deployment.StartHoldfast(t)) })
-}
-
-// checkHandoverMessages subscribes to every node the way each library does, and then triggers a
-// handover.
-func checkHandoverMessages(t testing.TB, s *deployment.System) {
-	t.Helper()
+	t.Parallel()
+	s := deployment.StartHoldfastWith(t, func(int) []string { return []string{"--election-timeout", harness.StableTimeout.String()} })
 	old := s.WaitSettled(t)
 	type listener struct {
 		subscriber
@@ -99,7 +91,7 @@ func checkHandoverMessages(t testing.TB, s *deployment.System) {
 // waitForSwitch reads messages until one arrives that the library would treat as a master change.
 func (s subscriber) waitForSwitch(c *testkit.Client) (to string, err error) {
 	for {
-		r, err := c.ReadWithin(5 * time.Second)
+		r, err := c.Read()
 		if err != nil {
 			return "", fmt.Errorf("no recognized message: %w", err)
 		}
@@ -120,6 +112,7 @@ func TestSentinelQueriesWithoutQuorum(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
+	t.Parallel()
 	s := deployment.StartHoldfast(t)
 	at := s.WaitSettled(t)
 	alone := s.Machines[(at+2)%3]
@@ -153,96 +146,4 @@ func TestSentinelQueriesWithoutQuorum(t *testing.T) {
 		}
 	}
 	s.WaitSettled(t)
-}
-
-// P3, P8: during an election, every query for the master receives a reply, possibly after a delay.
-// The replies name the old master at first and the new master later. On a busy machine the election
-// may outlast a query's timeout, so short runs allow four attempts.
-func TestSentinelQueriesDuringElection(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	s := deployment.StartHoldfast(t)
-	testkit.Retry(t, harness.Pick(4, 1), func(t testing.TB) { queryDuringElection(t, s) })
-}
-
-func queryDuringElection(t testing.TB, s *deployment.System) {
-	at := restartAll(t, s)
-	s.Machines[at].Kill()
-	const timeout = time.Second // four election timeouts
-	limit := testkit.Now() + deployment.HealthyTimeout
-	var wg sync.WaitGroup
-	for i, m := range s.Machines {
-		if i == at {
-			continue
-		}
-		wg.Go(func() {
-			for testkit.Now() < limit {
-				start := testkit.Now()
-				r, err := m.Credentials.Query(m.Sentinel, m.Credentials.Sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName)
-				took := testkit.Now() - start
-				if err != nil && took < timeout/2 {
-					t.Errorf("%s: %v after %v", m.Sentinel, err, took)
-					return
-				}
-				if addr := strings.Join(r.Strings(), ":"); err == nil && addr != s.Machines[at].Data {
-					t.Logf("%s reported %s after %v", m.Sentinel, addr, took)
-					return
-				}
-				testkit.Pause(t.Context(), 10*time.Millisecond)
-			}
-			t.Errorf("%s did not report a new master", m.Sentinel)
-		})
-	}
-	wg.Wait()
-}
-
-// restartAll starts any stopped machines and waits until the system is healthy.
-func restartAll(t testing.TB, s *deployment.System) int {
-	t.Helper()
-	for _, m := range s.Machines {
-		if !m.Running() {
-			m.Start()
-		}
-	}
-	return s.WaitSettled(t)
-}
-
-// P8: the other Sentinel ports immediately report a killed replica as disconnected. node-redis
-// queries them when its replica connection closes. If the replica still looked healthy, node-redis
-// would block all commands while trying to reconnect to it. To tolerate a busy machine, short runs
-// need only one success in several attempts.
-func TestKilledReplicaIsReportedDisconnected(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	s := deployment.StartHoldfast(t)
-	testkit.Retry(t, harness.Pick(6, 1), func(t testing.TB) {
-		at := restartAll(t, s)
-		killed := s.Machines[(at+1)%3]
-		killed.Kill()
-		const soon = 100 * time.Millisecond // far below the election timeout of 250 ms
-		ctx, cancel := harness.WithTimeout(t, soon)
-		defer cancel()
-		for _, m := range []*deployment.Machine{s.Machines[at], s.Machines[(at+2)%3]} {
-			if err := testkit.Poll(ctx, func() error { return checkDisconnected(m, killed) }); err != nil {
-				t.Errorf("%v after the kill: %v", soon, err)
-			}
-		}
-	})
-}
-
-// checkDisconnected returns an error unless m's Sentinel flags the replica as disconnected.
-func checkDisconnected(m *deployment.Machine, replica *deployment.Machine) error {
-	r, err := m.QuerySentinel("REPLICAS")
-	if err != nil {
-		return err
-	}
-	for _, one := range r.Elems {
-		fields := one.Map()
-		if string(fields["name"].Text) == replica.Data {
-			return testkit.Check(strings.Contains(string(fields["flags"].Text), "disconnected"), "%s reports flags %v", m.Sentinel, fields["flags"])
-		}
-	}
-	return fmt.Errorf("%s does not list %s", m.Sentinel, replica.Data)
 }

@@ -3,8 +3,8 @@ package compat_test
 import (
 	"errors"
 	"fmt"
-	"io"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -17,6 +17,7 @@ import (
 // P3, P8: every Sentinel port reports the same master, two healthy replicas, two other Sentinels
 // and a usable quorum.
 func TestSentinelViewOfHealthyCluster(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	testkit.Eventually(t, harness.Timeout, "all Sentinel ports agree", func() error {
 		at, err := c.FindMaster()
@@ -92,11 +93,8 @@ func checkFields(what string, r testkit.Reply, want map[string]string) error {
 
 // P8: replies to unknown commands and to client handshake commands match Redis Sentinel's.
 func TestSentinelRepliesMatchRedis(t *testing.T) {
-	testkit.Retry(t, 3, compareSentinelReplies)
-}
-
-func compareSentinelReplies(t testing.TB) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	t.Parallel()
+	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	primary := testkit.StartRedis(t)
 	reference := testkit.StartSentinel(t, primary, testkit.MasterName)
 	want, got := testkit.MustDial(t, reference.Addr()), testkit.MustDial(t, c.Nodes[0].SentinelAddr())
@@ -139,141 +137,102 @@ func repliesTo(args []string) int {
 }
 
 // P8: after a failover, each surviving Sentinel port first reports the new master in its replies.
-// It then publishes +switch-master with both addresses, followed by +slave for each replica. The
-// test retries if there is a second election or a node is slow; in all other cases, a wrong event
-// fails it.
+// It then publishes +switch-master with both addresses, followed by +slave for each replica.
 func TestSwitchMasterIsPublished(t *testing.T) {
-	test := t
-	testkit.Retry(t, 5, func(t testing.TB) {
-		c := harness.StartCluster(t, testkit.ClusterOptions{})
-		at := c.WaitHealthy(harness.Timeout)
-		term := harness.MasterTerm(t, c.Nodes[at])
-		subscribers := map[int]*testkit.Client{}
-		for i, n := range c.Nodes {
-			if i == at {
-				continue
-			}
-			s := testkit.MustDial(t, n.SentinelAddr())
-			s.MustDo(t, "SUBSCRIBE", "+switch-master")
-			s.MustDo(t, "PSUBSCRIBE", "+slave")
-			subscribers[i] = s
-		}
-		old := c.Nodes[at]
-		old.Kill9()
-		var wrong []error
-		for i, s := range subscribers {
-			wrong = append(wrong, checkSwitchEvents(t, c.Nodes[i], old, s)...)
-		}
-		var reporter testing.TB = test
-		if now := harness.MasterTerm(t, c.Nodes[c.WaitMaster(harness.Timeout)]); now != term+1 {
-			t.Logf("term changed from %d to %d", term, now)
-			reporter = t
-		}
-		for _, err := range wrong {
-			reporter.Error(err)
-		}
-	})
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	old := c.Nodes[c.WaitMaster(harness.Timeout)]
+	subscribers := map[*testkit.Node]*testkit.Client{}
+	for _, n := range harness.OtherNodes(c, old) {
+		s := testkit.MustDial(t, n.SentinelAddr())
+		s.MustDo(t, "SUBSCRIBE", "+switch-master")
+		s.MustDo(t, "PSUBSCRIBE", "+slave")
+		subscribers[n] = s
+	}
+	old.Kill9()
+	for n, s := range subscribers {
+		checkSwitchEvents(t, n, old, s)
+	}
 }
 
-// checkSwitchEvents reads the events that n publishes after the old master is killed. It returns an
-// error for each wrong event and for each wrong reply that follows an event.
-func checkSwitchEvents(t testing.TB, n, old *testkit.Node, s *testkit.Client) (wrong []error) {
+// checkSwitchEvents checks the events that n publishes after the old master is killed, and the
+// replies that follow them.
+func checkSwitchEvents(t testing.TB, n, old *testkit.Node, s *testkit.Client) {
 	t.Helper()
-	const limit = 15 * time.Second
-	message, err := s.ReadWithin(limit)
+	message, err := s.Read()
 	if err != nil {
 		t.Fatalf("%s: %v", n.ID, err)
 	}
-	var addr, role string
-	retryNetworkErrors(t, func() error {
-		addr, err = testkit.QuerySentinel(n.SentinelAddr())
-		return err
-	})
-	if err != nil {
-		return append(wrong, fmt.Errorf("%s reports no master after publishing %v: %w", n.ID, message, err))
-	}
+	addr := queryMaster(t, n)
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := fmt.Sprintf(`*[$"message" $"+switch-master" $"mymaster 127.0.0.1 %d 127.0.0.1 %s"]`, old.Port, port)
 	if message.String() != want {
-		wrong = append(wrong, fmt.Errorf("%s published %v, want %s", n.ID, message, want))
+		t.Errorf("%s published %v, want %s", n.ID, message, want)
 	}
-	retryNetworkErrors(t, func() error {
-		role, err = testkit.Role(addr)
-		return err
-	})
-	if err != nil || role != "master" {
-		wrong = append(wrong, fmt.Errorf("role of the new master = %q, %w", role, err))
+	if role := testkit.MustDial(t, addr).MustDo(t, "ROLE"); string(role.Elems[0].Text) != "master" {
+		t.Errorf("ROLE of the new master = %v", role)
 	}
 	for range 2 {
-		slave, err := s.ReadWithin(limit)
+		slave, err := s.Read()
 		if err != nil {
 			t.Fatalf("%s published no +slave after the switch: %v", n.ID, err)
 		}
 		tail := fmt.Sprintf("@ mymaster 127.0.0.1 %s", port)
 		if len(slave.Elems) != 4 || string(slave.Elems[2].Text) != "+slave" || !strings.HasSuffix(string(slave.Elems[3].Text), tail) {
-			wrong = append(wrong, fmt.Errorf("%s published %v after the switch, want a +slave … %s", n.ID, slave, tail))
+			t.Errorf("%s published %v after the switch, want a +slave … %s", n.ID, slave, tail)
 		}
 	}
-	return wrong
 }
 
-// retryNetworkErrors calls query until it returns something other than a network error.
-func retryNetworkErrors(t testing.TB, query func() error) {
+// queryMaster returns the master's address as reported by n's Sentinel port.
+func queryMaster(t testing.TB, n *testkit.Node) string {
 	t.Helper()
-	testkit.Eventually(t, 15*time.Second, "a reply", func() error {
-		err := query()
-		var failed net.Error
-		if errors.As(err, &failed) || errors.Is(err, io.EOF) {
-			return err
+	s := testkit.MustDial(t, n.SentinelAddr())
+	defer s.Close()
+	return strings.Join(s.MustDo(t, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName).Strings(), ":")
+}
+
+// P3, P8: during an election, every query for the master receives a reply, possibly after a delay.
+// The replies name the old master at first and the new master later.
+func TestSentinelQueriesDuringElection(t *testing.T) {
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	old := c.Nodes[c.WaitMaster(harness.Timeout)]
+	old.Kill9()
+	testkit.Eventually(t, harness.Timeout, "the other nodes report a new master", func() error {
+		var stale []error
+		for _, n := range harness.OtherNodes(c, old) {
+			stale = append(stale, testkit.Check(queryMaster(t, n) != old.Addr(), "%s reports the old master", n.ID))
 		}
-		return nil
+		return errors.Join(stale...)
 	})
 }
 
-// P3, P8: like Redis Sentinel, the other nodes report a killed master as disconnected as soon as
-// their connections to it close. Otherwise a library that queries a Sentinel after losing its
-// connection would be sent back to the dead node, and some libraries would then wait forever. Short
-// runs allow several attempts because the machine may be busy.
-func TestKilledMasterIsReportedDisconnected(t *testing.T) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	testkit.Retry(t, harness.Pick(6, 1), func(t testing.TB) {
-		for _, n := range c.Nodes {
-			if !n.Running() {
-				n.Start()
+// P3, P8: like Redis Sentinel, the other nodes report a killed node as disconnected as soon as
+// their connections to it close, before any timeout marks it as down. Otherwise a library that
+// queries a Sentinel after losing its connection would be sent back to the dead node. Some
+// libraries would then wait forever for a master, and node-redis would block all commands while
+// trying to reconnect to a replica.
+func TestKilledNodeIsReportedDisconnected(t *testing.T) {
+	t.Parallel()
+	for offset, role := range []struct{ command, flags string }{{"MASTERS", "master,disconnected"}, {"REPLICAS " + testkit.MasterName, "slave,disconnected"}} {
+		t.Run(role.flags, func(t *testing.T) {
+			t.Parallel()
+			c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+			killed := c.Nodes[(c.WaitMaster(harness.Timeout)+offset)%3]
+			killed.Kill9()
+			for _, n := range harness.OtherNodes(c, killed) {
+				s := testkit.MustDial(t, n.SentinelAddr())
+				testkit.Eventually(t, harness.Timeout, n.ID+" reports "+role.flags, func() error {
+					r := s.MustDo(t, strings.Fields("SENTINEL "+role.command)...)
+					want := map[string]string{"port": strconv.Itoa(killed.Port), "flags": role.flags}
+					found := slices.ContainsFunc(r.Elems, func(e testkit.Reply) bool { return checkFields("", e, want) == nil })
+					return testkit.Check(found, "got %v", r)
+				})
 			}
-		}
-		at := c.WaitHealthy(harness.Timeout)
-		old := c.Nodes[at]
-		others := map[*testkit.Node]*testkit.Client{}
-		for _, n := range harness.OtherNodes(c, old) {
-			others[n] = testkit.MustDial(t, n.SentinelAddr())
-		}
-		old.Kill9()
-		killed := testkit.Now()
-		// Give the nodes time to notice the closed connections, even on a busy machine.
-		time.Sleep(50 * time.Millisecond)
-		testkit.Eventually(t, harness.Timeout, "the other nodes report a new master", func() error {
-			moved := 0
-			for n := range others {
-				shown, err := others[n].Do("SENTINEL", "MASTER", testkit.MasterName)
-				if err != nil { // a Sentinel port closes its connections during a long election
-					if others[n], err = testkit.Dial(n.SentinelAddr(), time.Second); err != nil {
-						return err
-					}
-					t.Cleanup(func() { _ = others[n].Close() })
-					return fmt.Errorf("reconnected to %s", n.ID)
-				}
-				m := shown.Map()
-				if string(m["port"].Text) != strconv.Itoa(old.Port) {
-					moved++
-				} else if !strings.Contains(string(m["flags"].Text), "disconnected") {
-					t.Fatalf("%s reports the dead master with flags %q %v after the kill", n.ID, m["flags"].Text, testkit.Now()-killed)
-				}
-			}
-			return testkit.Check(moved == len(others), "%d of %d nodes", moved, len(others))
 		})
-	})
+	}
 }

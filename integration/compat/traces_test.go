@@ -20,8 +20,9 @@ import (
 // except that TTLs may differ slightly. The traces run in RESP2 and RESP3, on a single node and on
 // the master of a three-node cluster.
 func TestLibraryTraces(t *testing.T) {
+	t.Parallel()
 	for _, size := range []int{1, 3} {
-		c, oracle := harness.StartCluster(t, testkit.ClusterOptions{Size: size}), testkit.StartRedis(t)
+		c, oracle := harness.StartStableCluster(t, testkit.ClusterOptions{Size: size}), testkit.StartRedis(t)
 		for _, proto := range []string{"2", "3"} {
 			t.Run(fmt.Sprintf("%d nodes, RESP%s", size, proto), func(t *testing.T) { runTraces(t, c, oracle, proto) })
 		}
@@ -41,13 +42,10 @@ func runTraces(t *testing.T, c *testkit.Cluster, oracle *testkit.Redis, proto st
 			if err != nil {
 				t.Fatal(err)
 			}
-			// On a busy machine, the TTLs on the two servers may drift too far apart.
-			testkit.Retry(t, 3, func(t testing.TB) {
-				want, got := newReplay(oracle.Addr(), proto), newReplay(harness.MasterAddr(c), proto)
-				t.Cleanup(want.close)
-				t.Cleanup(got.close)
-				compareTraces(t, string(text), want, got)
-			})
+			want, got := newReplay(oracle.Addr(), proto), newReplay(harness.MasterAddr(c), proto)
+			t.Cleanup(want.close)
+			t.Cleanup(got.close)
+			compareTraces(t, string(text), want, got)
 		})
 	}
 }

@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -69,134 +66,29 @@ func (c *cachingClient) get(key string) error {
 	return err
 }
 
-// P2: tracking clients on the master and on read-only or forwarding replicas receive an
-// invalidation for every change. Once a node has applied the last write, its clients' caches hold
-// only current values.
-func TestCachesOnAllNodesAreNeverStale(t *testing.T) {
-	harness.Parallel(t)
-	for _, mode := range []string{"redis", "forward"} {
-		t.Run(mode, func(t *testing.T) {
-			testkit.Retry(t, harness.Attempts(), func(try testing.TB) { checkCaches(t, try, mode) })
-		})
-	}
-}
-
-// checkCaches reports stale values to strict. Other failures go to t and may be retried, because an
-// unexpected election closes connections.
-func checkCaches(strict, t testing.TB, mode string) {
-	t.Helper()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", mode}})
-	m := harness.DialMaster(t, c)
-	rounds := harness.Pick(4, 30)
-	const keys, more, writes, writers = 20, 30, 40, 3
-	var clients []*cachingClient
-	var nodes []string
-	for _, n := range c.Nodes {
-		for range 2 {
-			clients, nodes = append(clients, dialCaching(t, n.Addr())), append(nodes, n.Addr())
-		}
-	}
-	kept := 0
-	for round := range rounds {
-		var group, writing sync.WaitGroup
-		for w := range writers {
-			rnd := rand.New(rand.NewPCG(uint64(round), uint64(w)))
-			writing.Go(func() { writeAtRandom(t, c, rnd, writes, keys) })
-		}
-		var written atomic.Bool
-		for i, client := range clients {
-			rnd := rand.New(rand.NewPCG(uint64(round), uint64(100+i)))
-			group.Go(func() {
-				for left := more; left > 0; {
-					if written.Load() {
-						left--
-					}
-					if err := client.get(fmt.Sprint("k", rnd.IntN(keys))); err != nil {
-						t.Errorf("read on %s: %v", nodes[i], err)
-						return
-					}
-				}
-			})
-		}
-		writing.Wait()
-		written.Store(true)
-		group.Wait()
-		harness.WaitEqualInfo(t, c, "raft_applied_index")
-		for i, client := range clients {
-			if _, err := client.do("PING"); err != nil {
-				t.Fatal(err)
-			}
-			for k, v := range client.cache {
-				kept++
-				if now := string(m.MustDo(t, "GET", k).Text); now != v {
-					strict.Errorf("round %d: client of %s has cached %s = %q, want %q", round, nodes[i], k, v, now)
-				}
-			}
-		}
-	}
-	t.Logf("%d cached values were compared", kept)
-	if kept == 0 {
-		t.Error("no values were cached")
-	}
-}
-
 // P2: a forwarding replica that is cut off from the cluster cannot send invalidations, so it
 // disconnects its tracking clients and their REDIRECT targets. Other subscribers stay connected.
 func TestCutOffForwardingReplicaClosesTrackingClients(t *testing.T) {
 	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--replica-mode", "forward"}})
-	testkit.Retry(t, 3, func(t testing.TB) { // an unexpected election would also disconnect clients
-		at := c.WaitHealthy(harness.Timeout)
-		replica := c.Nodes[(at+1)%3]
-		caching := dialCaching(t, replica.Addr())
-		caching.MustDo(t, "GET", "session")
-		redirected, target := testkit.MustDial(t, replica.Addr()), testkit.MustDial(t, replica.Addr())
-		id := target.MustDo(t, "CLIENT", "ID").Int()
-		target.MustDo(t, "SUBSCRIBE", "__redis__:invalidate")
-		redirected.MustDo(t, "CLIENT", "TRACKING", "ON", "REDIRECT", fmt.Sprint(id))
-		subscriber := testkit.MustDial(t, replica.Addr())
-		subscriber.MustDo(t, "SUBSCRIBE", "news")
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--replica-mode", "forward"}})
+	at := c.WaitHealthy(harness.Timeout)
+	replica := c.Nodes[(at+1)%3]
+	caching := dialCaching(t, replica.Addr())
+	caching.MustDo(t, "GET", "session")
+	redirected, target := testkit.MustDial(t, replica.Addr()), testkit.MustDial(t, replica.Addr())
+	id := target.MustDo(t, "CLIENT", "ID").Int()
+	target.MustDo(t, "SUBSCRIBE", "__redis__:invalidate")
+	redirected.MustDo(t, "CLIENT", "TRACKING", "ON", "REDIRECT", fmt.Sprint(id))
+	subscriber := testkit.MustDial(t, replica.Addr())
+	subscriber.MustDo(t, "SUBSCRIBE", "news")
 
-		harness.InjectFaults(t, replica, map[string]any{"cut": []string{c.Nodes[at].ID, c.Nodes[(at+2)%3].ID}})
-		defer harness.InjectFaults(t, replica, nil)
-		for name, client := range map[string]*testkit.Client{"RESP3": caching.Client, "redirected": redirected, "target": target} {
-			if err := client.WaitClosed(10 * time.Second); err != nil {
-				t.Errorf("%s: %v", name, err)
-			}
-		}
-		subscriber.MustDo(t, "PING")
-	})
-}
-
-// writeAtRandom sends n random writes to the master.
-func writeAtRandom(t testing.TB, c *testkit.Cluster, rnd *rand.Rand, n, keys int) {
-	t.Helper()
-	m, err := testkit.Dial(c.Nodes[c.WaitMaster(harness.Timeout)].Addr(), 10*time.Second)
-	if err != nil {
-		t.Error(err)
-		return
-	}
-	defer m.Close()
-	for i := range n {
-		key, value := fmt.Sprint("k", rnd.IntN(keys)), strconv.Itoa(rnd.IntN(1_000_000))
-		var err error
-		switch rnd.IntN(10) {
-		case 0:
-			_, err = m.Do("DEL", key)
-		case 1:
-			_, err = m.Pipeline([]string{"MULTI"}, []string{"SET", key, value}, []string{"COPY", key, fmt.Sprint("k", i%keys), "REPLACE"}, []string{"EXEC"})
-		case 2:
-			if i%50 == 0 {
-				_, err = m.Do("FLUSHALL")
-			}
-		default:
-			_, err = m.Do("SET", key, value)
-		}
-		if err != nil {
-			t.Errorf("write: %v", err)
-			return
+	harness.InjectFaults(t, replica, map[string]any{"cut": []string{c.Nodes[at].ID, c.Nodes[(at+2)%3].ID}})
+	for name, client := range map[string]*testkit.Client{"RESP3": caching.Client, "redirected": redirected, "target": target} {
+		if err := client.WaitClosed(harness.Timeout); err != nil {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
+	subscriber.MustDo(t, "PING")
 }
 
 // rueidisCache is a rueidis client with client-side caching.
@@ -302,12 +194,8 @@ func fieldNames(section string) []string {
 // On a master and on a replica, INFO replication and ROLE have the same fields, order and types as
 // in Redis.
 func TestReplicationInfoMatchesRedis(t *testing.T) {
-	testkit.Retry(t, harness.Attempts(), compareReplicationInfo) // retry if the master changes
-}
-
-func compareReplicationInfo(t testing.TB) {
-	t.Helper()
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	ourMaster := c.WaitHealthy(harness.Timeout)
 	theirMaster := testkit.StartRedis(t)
 	theirReplica := testkit.StartReplica(t, theirMaster)

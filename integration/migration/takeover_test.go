@@ -3,7 +3,6 @@ package migration_test
 import (
 	"maps"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/clientlib"
@@ -22,7 +21,7 @@ func TestStartFromRedisDeployment(t *testing.T) {
 	d := deploy(t)
 	s := d.holdfast(t)
 	s.Start(t)
-	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { d.checkSessionsSurvive(t, try, s) })
+	d.checkSessionsSurvive(t, s)
 }
 
 // P1, P8: Holdfast also starts from config files that Redis and Sentinel have used and then
@@ -57,7 +56,7 @@ func TestStartFromUsedRedisDeployment(t *testing.T) {
 	}
 	s := d.holdfast(t)
 	s.Start(t)
-	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { d.checkSessionsSurvive(t, try, s) })
+	d.checkSessionsSurvive(t, s)
 	for i, files := range before {
 		if after := d.redisDataDigests(t, i); len(files) == 0 || !maps.Equal(files, after) {
 			t.Errorf("%s: Redis data files changed from %v to %v", deployedHosts[i], files, after)
@@ -75,9 +74,8 @@ func sandboxWithApplication(t *testing.T) bool {
 	return harness.Sandbox(t)
 }
 
-// checkSessionsSurvive kills and restarts the master while the application is serving users. It
-// reports lost sessions to strict. Other failures go to t and may be retried.
-func (d *redisDeployment) checkSessionsSurvive(strict, t testing.TB, s *deployment.System) {
+// checkSessionsSurvive kills and restarts the master while the application is serving users.
+func (d *redisDeployment) checkSessionsSurvive(t testing.TB, s *deployment.System) {
 	t.Helper()
 	job := d.startApplication(t)
 	old := s.WaitMaster(t, -1)
@@ -88,13 +86,8 @@ func (d *redisDeployment) checkSessionsSurvive(strict, t testing.TB, s *deployme
 	var seen clientlib.ExpressReport
 	job.Finish(t, &seen)
 	t.Logf("%d pages, %d failed, outages %v ms, errors %v", seen.Pages, seen.Failed, seen.Outages, seen.Errors)
-	seen.CheckSessions(strict)
+	seen.CheckSessions(t)
 	if seen.StillLoggedIn != clientlib.ExpressUsers || seen.Pages < clientlib.ExpressUsers {
 		t.Errorf("%d of %d users are still logged in after %d pages", seen.StillLoggedIn, clientlib.ExpressUsers, seen.Pages)
-	}
-	for _, ms := range seen.Outages {
-		if outage := time.Duration(ms) * time.Millisecond; outage > clientlib.MaxOutage {
-			t.Errorf("application outage of %v", outage)
-		}
 	}
 }

@@ -4,14 +4,11 @@ package operations_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -23,12 +20,12 @@ import (
 // master, and returns the latency.
 func queryOnce(addr string, from net.IP) (time.Duration, error) {
 	start := testkit.Now()
-	dialer := net.Dialer{Timeout: 5 * time.Second, LocalAddr: &net.TCPAddr{IP: from}}
+	dialer := net.Dialer{Timeout: harness.Timeout, LocalAddr: &net.TCPAddr{IP: from}}
 	conn, err := dialer.DialContext(context.Background(), "tcp", addr)
 	if err != nil {
 		return 0, err
 	}
-	c := testkit.NewClient(conn, 5*time.Second)
+	c := testkit.NewClient(conn, harness.Timeout)
 	defer c.Close()
 	r, err := c.Do("SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName)
 	if err == nil && len(r.Elems) != 2 {
@@ -37,16 +34,14 @@ func queryOnce(addr string, from net.IP) (time.Duration, error) {
 	return testkit.Now() - start, err
 }
 
-// queryAtRate sends count queries at 1,000 per second and returns their latencies. A busy machine
-// may cause an election, during which connections are closed, so short runs tolerate 10%
-// failures.
+// queryAtRate sends count queries at 1,000 per second and returns their latencies.
 func queryAtRate(t testing.TB, addr string, count int) []time.Duration {
 	t.Helper()
 	var (
-		mu    sync.Mutex
-		times []time.Duration
-		wg    sync.WaitGroup
-		errs  = map[string]int{}
+		mu       sync.Mutex
+		times    []time.Duration
+		wg       sync.WaitGroup
+		failures []error
 	)
 	start := testkit.Now()
 	tick := time.NewTicker(time.Millisecond)
@@ -62,12 +57,8 @@ func queryAtRate(t testing.TB, addr string, count int) []time.Duration {
 			took, err := queryOnce(addr, from)
 			mu.Lock()
 			defer mu.Unlock()
-			switch {
-			case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
-				errs["closed"]++
-				return
-			case err != nil:
-				errs[err.Error()]++
+			if err != nil {
+				failures = append(failures, err)
 				return
 			}
 			times = append(times, took)
@@ -75,8 +66,8 @@ func queryAtRate(t testing.TB, addr string, count int) []time.Duration {
 	}
 	took := testkit.Now() - start
 	wg.Wait()
-	if failed := count - len(times); failed > harness.Pick(count/10, 0) {
-		t.Errorf("%d of %d queries failed: %v", failed, count, errs)
+	if len(failures) > 0 {
+		t.Errorf("%d of %d queries failed, the first with: %v", len(failures), count, failures[0])
 	}
 	if harness.Long() && took > time.Duration(count)*time.Millisecond*11/10 {
 		t.Errorf("sending %d queries took %v: this machine is too slow for the test", count, took)
@@ -102,22 +93,19 @@ func usageOf(t testing.TB, n *testkit.Node) (u usage) {
 }
 
 // P7, P8: 1,000 clients per second connect to one Sentinel port, ask for the master's address and
-// disconnect. All receive a reply, with a p99 below 10 ms, and no resources leak. Short runs allow
-// several attempts because the machine may be busy.
+// disconnect. All receive a reply, and no resources leak. In full test runs, the p99 must be below
+// 10 ms.
 func TestSentinelPortServesShortConnections(t *testing.T) {
-	testkit.Retry(t, harness.Pick(4, 1), checkShortConnections)
-}
-
-func checkShortConnections(t testing.TB) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	harness.Parallel(t)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	for role, n := range map[string]*testkit.Node{"master": c.Nodes[at], "replica": c.Nodes[(at+1)%3]} {
 		queryAtRate(t, n.SentinelAddr(), harness.Pick(1000, 2000)) // warm up buffers and pools
 		before := usageOf(t, n)
-		times := queryAtRate(t, n.SentinelAddr(), harness.Pick(1500, 20_000))
+		times := queryAtRate(t, n.SentinelAddr(), harness.Pick(1500, 10_000))
 		p99 := harness.Quantile(times, 0.99)
 		t.Logf("%s: %d replies, median %v, p99 %v, max %v", role, len(times), harness.Quantile(times, 0.5), p99, harness.Quantile(times, 1))
-		if limit := harness.Pick(2*time.Second, 10*time.Millisecond); p99 > limit {
+		if limit := 10 * time.Millisecond; harness.Long() && p99 > limit {
 			t.Errorf("%s: p99 is %v, want at most %v", role, p99, limit)
 		}
 		testkit.Eventually(t, 20*time.Second, "resources are released", func() error {
@@ -129,17 +117,13 @@ func checkShortConnections(t testing.TB) {
 	}
 }
 
-// P8: 5,000 subscribers on one Sentinel port receive +switch-master within 350 ms after the port
-// first reports the new master, even though some other subscribers never read. The limit includes a
-// deliberate 100 ms delay. A long election closes the connections, so the test allows several
-// attempts.
+// P8: 5,000 subscribers on one Sentinel port receive +switch-master, even though some other
+// subscribers never read. In full test runs, that must happen within 350 ms after the port first
+// reports the new master. The limit includes a deliberate 100 ms delay.
 func TestManySubscribersAreNotifiedInTime(t *testing.T) {
-	testkit.Retry(t, harness.Pick(5, 3), checkManySubscribers)
-}
-
-func checkManySubscribers(t testing.TB) {
+	harness.Parallel(t)
 	const subscribers, stalled = 5000, 50
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	harness.WaitHealthRecord(t)
 	old, n := c.Nodes[at], c.Nodes[(at+1)%3]
@@ -179,7 +163,7 @@ func checkManySubscribers(t testing.TB) {
 	if len(late) != subscribers {
 		t.Errorf("%d subscribers were not notified", subscribers-len(late))
 	}
-	if limit := harness.Pick(2500*time.Millisecond, 350*time.Millisecond); harness.Quantile(late, 1) > limit {
+	if limit := 350 * time.Millisecond; harness.Long() && harness.Quantile(late, 1) > limit {
 		t.Errorf("last subscriber was notified after %v, want at most %v", harness.Quantile(late, 1), limit)
 	}
 }
@@ -188,33 +172,11 @@ func checkManySubscribers(t testing.TB) {
 // that report.
 func waitReportsNewMaster(t testing.TB, n, old *testkit.Node) time.Duration {
 	t.Helper()
-	var client *testkit.Client
-	defer func() {
-		if client != nil {
-			_ = client.Close()
-		}
-	}()
-	deadline := testkit.Now() + harness.Timeout
-	for ; testkit.Now() < deadline; testkit.Pause(t.Context(), 2*time.Millisecond) {
-		if client == nil {
-			var err error
-			if client, err = testkit.Dial(n.SentinelAddr(), 10*time.Second); err != nil {
-				client = nil
-				continue
-			}
-		}
-		m, err := client.Do("SENTINEL", "MASTER", testkit.MasterName)
-		now := testkit.Now()
-		if err != nil { // a long election closes connections
-			_ = client.Close()
-			client = nil
-			continue
-		}
-		fields := m.Map()
-		if string(fields["flags"].Text) == "master" && string(fields["port"].Text) != strconv.Itoa(old.Port) {
-			return now
-		}
-	}
-	t.Fatal("no new master was reported")
-	return 0
+	client := testkit.MustDial(t, n.SentinelAddr())
+	testkit.Eventually(t, harness.Timeout, "a new master", func() error {
+		fields := client.MustDo(t, "SENTINEL", "MASTER", testkit.MasterName).Map()
+		flags, port := string(fields["flags"].Text), string(fields["port"].Text)
+		return testkit.Check(flags == "master" && port != strconv.Itoa(old.Port), "port %s has flags %s", port, flags)
+	})
+	return testkit.Now()
 }

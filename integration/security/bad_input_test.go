@@ -24,7 +24,6 @@ import (
 // probe is a well-behaved client that continuously writes and reads, and fails the test on any
 // error.
 type probe struct {
-	test    testing.TB // receives failures that must not be retried
 	cluster *testkit.Cluster
 	before  []int64 // initial resident memory of each node
 
@@ -34,23 +33,11 @@ type probe struct {
 	worst atomic.Int64 // slowest round trip in nanoseconds
 }
 
-// withProbe calls run, which sends malicious input, while a probe checks that other clients are
-// unaffected. It allows several attempts, because a busy machine can cause an election, which
-// closes the probe's connection.
-func withProbe(t *testing.T, run func(t testing.TB, c *testkit.Cluster, p *probe)) {
+// startProbe starts a cluster and a probe. Call checkUnharmed after sending malicious input.
+func startProbe(t testing.TB) *probe {
 	t.Helper()
-	test := t
-	testkit.Retry(t, 6, func(t testing.TB) {
-		c := harness.StartCluster(t, testkit.ClusterOptions{})
-		p := startProbe(t, test, c)
-		run(t, c, p)
-		p.checkUnharmed(t)
-	})
-}
-
-func startProbe(t, test testing.TB, c *testkit.Cluster) *probe {
-	t.Helper()
-	p := &probe{test: test, cluster: c, before: resident(t, c)}
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	p := &probe{cluster: c, before: resident(t, c)}
 	client := testkit.MustDial(t, c.Nodes[c.WaitHealthy(harness.Timeout)].Addr())
 	p.wait.Go(func() {
 		for n := 0; !p.stop.Load(); n++ {
@@ -58,12 +45,8 @@ func startProbe(t, test testing.TB, c *testkit.Cluster) *probe {
 			value := strconv.Itoa(n)
 			_, err := client.Do("SET", "probe", value)
 			got, readErr := client.Do("GET", "probe")
-			if err := errors.Join(err, readErr); err != nil {
+			if err := errors.Join(err, readErr); err != nil || string(got.Text) != value {
 				t.Errorf("probe was affected: wrote %s, read %v, %v", value, got, err)
-				return
-			}
-			if string(got.Text) != value {
-				test.Errorf("probe was affected: wrote %s, read %v", value, got)
 				return
 			}
 			p.worst.Store(max(p.worst.Load(), int64(testkit.Now()-sent)))
@@ -82,10 +65,10 @@ func (p *probe) finish() {
 
 // P7: malformed input closes only the sender's connection, on every port of a master or replica.
 func TestMalformedRequestsAreIsolated(t *testing.T) {
-	withProbe(t, sendMalformedRequests)
-}
-
-func sendMalformedRequests(t testing.TB, c *testkit.Cluster, _ *probe) {
+	harness.Parallel(t)
+	p := startProbe(t)
+	defer p.checkUnharmed(t)
+	c := p.cluster
 	requests := map[string]string{
 		"bulk length not a number":  "*1\r\n$x\r\n",
 		"negative bulk length":      "*1\r\n$-5\r\n",
@@ -159,7 +142,7 @@ func resident(t testing.TB, c *testkit.Cluster) []int64 {
 // memory growth is bounded.
 func (p *probe) checkUnharmed(t testing.TB) {
 	t.Helper()
-	testkit.Eventually(t, 10*time.Second, "the probe is served", func() error {
+	testkit.Eventually(t, harness.Timeout, "the probe is served", func() error {
 		return testkit.Check(t.Failed() || p.count.Load() >= 50, "%d round trips", p.count.Load())
 	})
 	p.finish()
@@ -177,10 +160,10 @@ func (p *probe) checkUnharmed(t testing.TB) {
 // P7, P8: unusual but valid requests are served: a million arguments (100,000 in short runs), a
 // command sent byte by byte, empty lines and inline commands.
 func TestUnusualRequestsAreServed(t *testing.T) {
-	withProbe(t, sendUnusualRequests)
-}
-
-func sendUnusualRequests(t testing.TB, c *testkit.Cluster, _ *probe) {
+	harness.Parallel(t)
+	p := startProbe(t)
+	defer p.checkUnharmed(t)
+	c := p.cluster
 	m := harness.DialMaster(t, c)
 	many := harness.Pick(100_000, 1_000_000)
 	args := make([]string, many+1)
@@ -219,10 +202,10 @@ func sendUnusualRequests(t testing.TB, c *testkit.Cluster, _ *probe) {
 // P7: other clients are unaffected by thousands of idle connections, and by clients that never
 // read, send a partial command or disconnect in the middle of one.
 func TestSlowAndIdleClientsAreIsolated(t *testing.T) {
-	withProbe(t, runSlowAndIdleClients)
-}
-
-func runSlowAndIdleClients(t testing.TB, c *testkit.Cluster, _ *probe) {
+	harness.Parallel(t)
+	p := startProbe(t)
+	defer p.checkUnharmed(t)
+	c := p.cluster
 	addr := c.Nodes[c.WaitMaster(harness.Timeout)].Addr()
 	m := testkit.MustDial(t, addr)
 	m.MustDo(t, "SET", "big", workload.Blob(5, harness.MiB))
@@ -321,37 +304,36 @@ func TestUnauthenticatedClientsAreRejected(t *testing.T) {
 // the reason, and the cluster is unaffected.
 func TestIntrudersCannotJoin(t *testing.T) {
 	harness.Parallel(t)
-	withProbe(t, startIntruders)
-}
-
-func startIntruders(t testing.TB, c *testkit.Cluster, p *probe) {
+	p := startProbe(t)
+	defer p.checkUnharmed(t)
+	c := p.cluster
 	at := c.WaitMaster(harness.Timeout)
 	member := c.Nodes[(at+1)%3]
 	t.Log("wrong secret")
 	member.Kill9()
 	intruder := c.NewNode("--node-id", member.ID, "--raft-port", strconv.Itoa(member.RaftPort), "--cluster-secret", "not-the-secret")
-	p.checkExcluded(t, intruder)
+	checkExcluded(t, intruder)
 	if intruder.LogContains("not-the-secret") {
 		t.Error("the secret is in the log")
 	}
 	member.Start()
 	c.WaitHealthy(harness.Timeout)
 	t.Log("duplicate node ID")
-	p.checkExcluded(t, c.NewNode("--node-id", member.ID))
+	checkExcluded(t, c.NewNode("--node-id", member.ID))
 	if got := c.WaitMaster(harness.Timeout); got != at {
 		t.Errorf("master changed from node %d to node %d", at+1, got+1)
 	}
 	for i, n := range c.Nodes {
 		client := testkit.MustDial(t, n.Addr())
 		if got := client.MustDo(t, "EXISTS", "intruder").Int(); got != 0 {
-			p.test.Errorf("node %d has the intruder's key", i+1)
+			t.Errorf("node %d has the intruder's key", i+1)
 		}
 	}
 }
 
 // checkExcluded starts a node that does not belong to the cluster. The node may exit or keep
 // running, but it must log a warning and must not serve clients.
-func (p *probe) checkExcluded(t testing.TB, intruder *testkit.Node) {
+func checkExcluded(t testing.TB, intruder *testkit.Node) {
 	t.Helper()
 	intruder.Start()
 	defer intruder.Kill9()
@@ -359,12 +341,12 @@ func (p *probe) checkExcluded(t testing.TB, intruder *testkit.Node) {
 	for testkit.Now() < end && intruder.Running() {
 		if client, err := testkit.Dial(intruder.Addr(), time.Second); err == nil {
 			if r, err := client.Do("SET", "intruder", "was here"); err == nil {
-				p.test.Errorf("the intruder accepted a write: %v", r)
+				t.Errorf("the intruder accepted a write: %v", r)
 			}
 			client.Close()
 		}
 		if addr, err := testkit.QuerySentinel(intruder.SentinelAddr()); err == nil && addr == intruder.Addr() {
-			p.test.Error("the intruder reports itself as master")
+			t.Error("the intruder reports itself as master")
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
@@ -378,10 +360,9 @@ func (p *probe) checkExcluded(t testing.TB, intruder *testkit.Node) {
 // or cluster, and leaves the directory unchanged.
 func TestWrongDataDirectoryIsRejected(t *testing.T) {
 	harness.Parallel(t)
-	withProbe(t, useWrongDataDirectories)
-}
-
-func useWrongDataDirectories(t testing.TB, c *testkit.Cluster, p *probe) {
+	p := startProbe(t)
+	defer p.checkUnharmed(t)
+	c := p.cluster
 	at := c.WaitMaster(harness.Timeout)
 	node, other := c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
 
@@ -404,7 +385,7 @@ func useWrongDataDirectories(t testing.TB, c *testkit.Cluster, p *probe) {
 	}
 	member.Kill9()
 	intruder := c.NewNode("--node-id", member.ID, "--raft-port", strconv.Itoa(member.RaftPort), "--dir", foreign.DataDir)
-	p.checkExcluded(t, intruder)
+	checkExcluded(t, intruder)
 	if !intruder.LogContains("cluster") {
 		t.Error("log does not mention the other cluster")
 	}
@@ -442,10 +423,10 @@ func TestMaxClientsIsEnforced(t *testing.T) {
 
 // P7: connections that are reset immediately, on any port, do not affect other clients.
 func TestPortScansAreHarmless(t *testing.T) {
-	withProbe(t, scanPorts)
-}
-
-func scanPorts(t testing.TB, c *testkit.Cluster, _ *probe) {
+	harness.Parallel(t)
+	p := startProbe(t)
+	defer p.checkUnharmed(t)
+	c := p.cluster
 	for _, n := range c.Nodes {
 		for _, port := range []int{n.Port, n.SentinelPort, n.RaftPort, n.MetricsPort} {
 			for range 200 {

@@ -76,7 +76,7 @@ func (s *Scenario) Run(t testing.TB, libraries []Library) {
 	s.StartClients(t, libraries, sentinels, deployment.DefaultCredentials)
 	s.WaitRecovered(t, testkit.Now())
 	for _, c := range s.Clients {
-		testkit.Retry(t, 3, func(t testing.TB) { s.CheckReplicaReads(t, c) })
+		s.CheckReplicaReads(t, c)
 	}
 
 	s.RunStep(t, s.Crash)
@@ -181,24 +181,25 @@ func (s *Scenario) waitAcks(t testing.TB, c *Client, after time.Duration, n int,
 	return nil
 }
 
-// CheckReplicaReads makes c read from replicas and checks that a replica served the reads.
+// CheckReplicaReads makes c read from replicas until a replica serves the reads. A library may
+// discover the replicas only some time after the master.
 func (s *Scenario) CheckReplicaReads(t testing.TB, c *Client) {
 	t.Helper()
-	master := s.System.WaitMaster(t, -1)
-	before := s.System.ReplicaReads(t, master)
-	response := c.Request(t, "replica", RecoveryTimeout)
 	if c.noReplicas {
-		if response != "none" {
+		if response := c.Request(t, "replica", RecoveryTimeout); response != "none" {
 			t.Errorf("%s unexpectedly supports replica reads: %s", c.Name, response)
 		}
 		return
 	}
-	if n, err := strconv.Atoi(response); err != nil || n < 1 {
-		t.Errorf("%s read %q from the replicas", c.Name, response)
-	}
-	if got := s.System.ReplicaReads(t, master) - before; got == 0 && !c.ReadsNearest {
-		t.Errorf("%s: no read reached a replica", c.Name)
-	}
+	testkit.Eventually(t, harness.Timeout, c.Name+" reads from a replica", func() error {
+		master := s.System.WaitMaster(t, -1)
+		before := s.System.ReplicaReads(t, master)
+		response := c.Request(t, "replica", RecoveryTimeout)
+		if n, err := strconv.Atoi(response); err != nil || n < 1 {
+			return fmt.Errorf("got %q", response)
+		}
+		return testkit.Check(c.ReadsNearest || s.System.ReplicaReads(t, master) > before, "no read reached a replica")
+	})
 }
 
 // Crash kills the master and restarts it.

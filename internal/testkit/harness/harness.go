@@ -53,7 +53,9 @@ const StableTimeout = 2 * time.Second
 // few seconds, so the test should run in parallel with others.
 func StartStableCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
 	t.Helper()
-	opts.Args = append([]string{"--election-timeout", StableTimeout.String()}, opts.Args...)
+	if opts.Size != 1 { // a single node is stable anyway
+		opts.Args = append([]string{"--election-timeout", StableTimeout.String()}, opts.Args...)
+	}
 	return StartCluster(t, opts)
 }
 
