@@ -23,7 +23,7 @@ var (
 // P1: the commands in the tutorial print what the tutorial shows, and the session survives the loss
 // of the master.
 func TestGettingStarted(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if !harness.Sandbox(t) {
 		return
 	}

@@ -48,7 +48,7 @@ func helmSandbox(t *testing.T) bool {
 // application on another host. It loses no acknowledged write through a master crash, the loss of a
 // volume, and scaling to five nodes and back as described in docs/guides/kubernetes.md.
 func TestHelmReleaseServesAnotherHost(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	libraries := helmClients(t)
 	if !helmSandbox(t) {
 		return
@@ -122,7 +122,7 @@ func TestHelmReleaseRecoversFromLostMajority(t *testing.T) {
 // certificate, even after a master crash. After the loss of all volumes, the maintenance Job
 // restores the data from the bucket.
 func TestHelmReleaseWithTLSAndBackups(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	libraries := helmClients(t)
 	if !helmSandbox(t) {
 		return

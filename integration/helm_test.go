@@ -111,7 +111,7 @@ func decodeSpec[T any](t testing.TB, m *manifest) (spec T) {
 }
 
 func TestHelmLintPasses(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	everything := requiredValues + "," + optionalObjects + ",tls.existingSecret=tls,backup.url=https://s3.example/bucket"
 	for _, values := range []string{"replicas=3", everything} {
 		if _, err := helm(t, "lint", "--strict", "--kube-version=1.33.0", chart, "--set", values); err != nil {
@@ -121,7 +121,7 @@ func TestHelmLintPasses(t *testing.T) {
 }
 
 func TestHelmRejectsInvalidValues(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for values, want := range map[string]string{
 		"replicas=1":                         "/replicas",
 		"replicas=4":                         "/replicas",
@@ -151,7 +151,7 @@ func TestHelmRejectsInvalidValues(t *testing.T) {
 // own pods and services. Two of the release names have the maximum length and differ only in the
 // last character.
 func TestHelmReleasesShareNamespace(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	long := strings.Repeat("a", 52)
 	releases := map[string]manifests{}
 	owners := map[string]string{} // release by kind and name
@@ -226,7 +226,7 @@ func (list manifests) match(t testing.TB, selector map[string]any) bool {
 // A changed directive restarts the pods. Scaling does not, because restarting one of three running
 // nodes in a cluster that still has five members would interrupt service.
 func TestHelmRestartsPodsOnlyForDirectives(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	template := func(values ...string) string {
 		return fmt.Sprint(decodeSpec[map[string]any](t, render(t, "sessions", values...).find(t, "StatefulSet"))["template"])
 	}

@@ -129,13 +129,13 @@ func startSetup(t testing.TB, d setup) *deployment.System {
 // client library finds the master through the Sentinel ports, writes, and recovers after the master
 // is killed. Subscribers receive +switch-master, and no acknowledged increment is lost.
 func TestBinarySetupServesAnotherHost(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	testSetup(t, binarySetup, clientlib.All())
 }
 
 // P8: the setup in deploy/compose.yaml serves applications on another host.
 func TestComposeSetupServesAnotherHost(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	testSetup(t, composeSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"driver.sh"}}})
 }
 

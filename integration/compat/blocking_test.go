@@ -40,7 +40,7 @@ func startBlocked(t testing.TB, n *testkit.Node, args ...string) *testkit.Client
 
 // Blocked clients are served in FIFO order, whichever node they are connected to.
 func TestBlockedClientsShareOneQueue(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	at := c.WaitHealthy(harness.Timeout)
 	producer := testkit.MustDial(t, c.Nodes[at].Addr())
@@ -67,7 +67,7 @@ func TestBlockedClientsShareOneQueue(t *testing.T) {
 // blocked on that replica. As in Redis, the first push may arrive before the master has noticed the
 // closed connection.
 func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	testkit.Retry(t, 3, func(t testing.TB) {
 		const workers = 20
 		c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
@@ -92,7 +92,7 @@ func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 
 // Changing the cluster secret replaces the connections between nodes. Workers stay blocked.
 func TestWorkersStayBlockedDuringSecretRotation(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	at := c.WaitHealthy(harness.Timeout)
 	producer := testkit.MustDial(t, c.Nodes[at].Addr())
@@ -160,7 +160,7 @@ func (s *consumers) goRedis(client *redis.Client) (failures []error) {
 // and causes no go-redis errors. In a crash, an element may be lost if its connection breaks during
 // delivery.
 func TestQueuesSurviveMasterChanges(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	c.WaitHealthy(harness.Timeout)
 	lost, closed, failures := runQueues(t, c, "handover", func() {

@@ -55,13 +55,7 @@ func TestEveryClientKeepsWorking(t *testing.T) {
 		table.Add(t, &covered[i])
 	}
 	if harness.Long() {
-		for _, b := range groups {
-			t.Run(b.Name+" on Redis", func(t *testing.T) {
-				s := &clientlib.Scenario{T: t, System: deployment.StartRedis(t)}
-				s.Run(t, b.Libraries)
-				table.Add(t, s)
-			})
-		}
+		runOnRedis(t, groups, table)
 	}
 	t.Logf("%s", table)
 	if harness.Long() && !t.Failed() {
@@ -69,5 +63,24 @@ func TestEveryClientKeepsWorking(t *testing.T) {
 		if *writeOutages {
 			table.WriteToDocs(t)
 		}
+	}
+}
+
+// runOnRedis runs the scenario on Redis and adds the outages to table. The batches run in parallel,
+// because they spend most of their time waiting for Sentinel.
+func runOnRedis(t *testing.T, batches []clientlib.Batch, table *clientlib.OutageTable) {
+	t.Helper()
+	scenarios := make([]clientlib.Scenario, len(batches))
+	t.Run("Redis", func(t *testing.T) {
+		for i, b := range batches {
+			t.Run(b.Name, func(t *testing.T) {
+				t.Parallel()
+				scenarios[i] = clientlib.Scenario{T: t, System: deployment.StartRedis(t)}
+				scenarios[i].Run(t, b.Libraries)
+			})
+		}
+	})
+	for i := range scenarios {
+		table.Add(t, &scenarios[i])
 	}
 }

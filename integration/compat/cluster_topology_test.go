@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
-	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // shard is a single-shard Redis Cluster. The first address is the master's.
@@ -255,7 +254,7 @@ FLUSHALL x
 // P8: the topology, redirections and errors match those of a single-shard Redis Cluster, field by
 // field.
 func TestOneShardLooksLikeRedisCluster(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
@@ -306,7 +305,7 @@ var clusterScripts = []string{
 // Key accesses in scripts are subject to the same slot checks as in Redis Cluster, including inside
 // transactions and on a forwarding replica.
 func TestClusterModeScriptsUseOneSlot(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -18,7 +18,7 @@ var rewrite = flag.Bool("rewrite", false, "update the scripts in integration/tes
 // redis-server, except for steps marked @since or @differs. Scripts for data commands also run
 // against the master of a three-node cluster.
 func TestScriptsOverSockets(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	debug := []string{"--enable-debug-command", "yes"}
 	one, three := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: debug}), harness.StartCluster(t, testkit.ClusterOptions{Size: 3, Args: debug})
 	reference := differential.StartRedis(t)

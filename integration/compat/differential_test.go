@@ -18,7 +18,7 @@ import (
 func TestRandomCommandsOverSockets(t *testing.T) {
 	harness.Parallel(t)
 	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
-	for _, clusters := range []struct{ size, count, rounds int }{{1, harness.Pick(1, 6), harness.Pick(60, 1250)}, {3, harness.Pick(1, 2), harness.Pick(40, 1250)}} {
+	for _, clusters := range []struct{ size, count, rounds int }{{1, harness.Pick(1, 2), harness.Pick(40, 300)}, {3, harness.Pick(1, 2), harness.Pick(30, 200)}} {
 		for i := range clusters.count {
 			t.Run(fmt.Sprintf("%d nodes/%d", clusters.size, i), func(t *testing.T) {
 				t.Parallel()

@@ -74,7 +74,7 @@ func waitProxyReady(t testing.TB, addr string) {
 // on-marked-down, which operators often omit. The clients keep using a connection as long as they
 // get replies on it, even READONLY errors.
 func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -12,7 +12,7 @@ import (
 // P6: the script limits are the same on all nodes and survive a snapshot and a restart.
 // lua-time-limit does not change them, and script-memory-limit must fit within memory-limit.
 func TestScriptLimitsAreReplicated(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	args := []string{"--lua-time-limit", "1", "--memory-limit", "1gb"}
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: args})
 	master := testkit.MustDial(t, c.Nodes[c.WaitHealthy(harness.Timeout)].Addr())

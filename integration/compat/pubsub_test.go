@@ -271,7 +271,7 @@ func (w *eventSession) Events() ([]string, error) {
 
 // Every command publishes the same keyspace events as in redis-server.
 func TestKeyspaceEventsMatchRedis(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--enable-debug-command", "yes", "--notify-keyspace-events", "KEA"}})
 	addr := c.Nodes[c.WaitMaster(harness.Timeout)].Addr()
 	for _, path := range script.Paths(t, harness.RepoPath("internal/command/testdata")) {

@@ -240,7 +240,7 @@ func (o *redisSentinels) waitFlags(t testing.TB, addr, slave, sentinel string) {
 // docs/guides/clients.md lists the exceptions. The test retries if either master changes or a Redis
 // Sentinel enters TILT mode.
 func TestSentinelPortMatchesRedis(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	testkit.Retry(t, 3, compareSentinelPorts)
 }
 
@@ -374,7 +374,7 @@ func querySentinel(t testing.TB, c *testkit.Client, line string, p endpoint) tes
 // Replies to INFO-CACHE and HELP have the same structure as Redis Sentinel's, although the text
 // differs.
 func TestSentinelInfoCacheAndHelpMatchRedis(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	o := startOracle(t)
 	o.waitFlags(t, o.sentinels[0].Addr(), "slave slave", "sentinel sentinel")

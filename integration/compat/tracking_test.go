@@ -69,7 +69,7 @@ func (c *cachingClient) get(key string) error {
 // P2: a forwarding replica that is cut off from the cluster cannot send invalidations, so it
 // disconnects its tracking clients and their REDIRECT targets. Other subscribers stay connected.
 func TestCutOffForwardingReplicaClosesTrackingClients(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--replica-mode", "forward"}})
 	at := c.WaitHealthy(harness.Timeout)
 	replica := c.Nodes[(at+1)%3]
@@ -143,7 +143,7 @@ func (r rueidisCache) checkCoherence(t testing.TB, m harness.Doer, when string) 
 // Sentinel. It serves reads from its cache, receives invalidations and drops the cache after a
 // failover.
 func TestRueidisCaches(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	var r rueidisCache
 	testkit.Eventually(t, harness.Timeout, "rueidis finds the master", func() (err error) {

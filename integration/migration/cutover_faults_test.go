@@ -42,7 +42,7 @@ func forEachFault(t *testing.T, steps []faultStep, test func(t *testing.T, seque
 		for _, victim := range []string{"Holdfast", "Redis"} {
 			if step.short || harness.Long() {
 				t.Run(step.name+"/"+victim, func(t *testing.T) {
-					harness.Parallel(t)
+					t.Parallel()
 					test(t, step.sequence, victim == "Redis")
 				})
 			}
@@ -54,7 +54,7 @@ func forEachFault(t *testing.T, steps []faultStep, test func(t *testing.T, seque
 // taken over, or Redis accepts writes with its previous settings, even if it returns with the fence
 // in its config file. No acknowledged write is lost.
 func TestCutoverSurvivesKillAtEachStep(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	forEachFault(t, cutoverSteps, func(t *testing.T, sequence []string, killRedis bool) {
 		t.Helper()
 		gate := &commandGate{t: t}
@@ -95,7 +95,7 @@ func TestCutoverSurvivesKillAtEachStep(t *testing.T) {
 // P1, P8: if the Redis master dies during a cutover, its Sentinels promote a replica that is
 // already fenced. The cluster lifts that fence, follows the new master, and can cut over from it.
 func TestFailedCutoverUnfencesNewRedisMaster(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	gate := &commandGate{t: t}
 	redis, h := startRedisSource(t, 3, gate), startImportTarget(t, 1)
 	h.follow(redis.flags()...)
@@ -120,7 +120,7 @@ func TestFailedCutoverUnfencesNewRedisMaster(t *testing.T) {
 // P1: if the Redis master dies right after the cluster has taken over, no replica accepts writes,
 // and the Sentinels still direct applications to the cluster.
 func TestSentinelsAreRedirectedIfRedisDiesAfterTakeover(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	gate := &commandGate{t: t}
 	redis, h := startRedisSource(t, 3, gate), startImportTarget(t, 1)
 	h.follow(redis.flags()...)
@@ -138,7 +138,7 @@ func TestSentinelsAreRedirectedIfRedisDiesAfterTakeover(t *testing.T) {
 // P1: a command that a deposed master sent to lift a fence has no effect if it arrives after a
 // later master has set the fence again.
 func TestDeposedMasterCannotLiftLaterFence(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	gate := &commandGate{t: t}
 	redis, h := startRedisSource(t, 1, gate), startImportTarget(t, 1)
 	h.follow(redis.flags()...)
@@ -167,7 +167,7 @@ func TestDeposedMasterCannotLiftLaterFence(t *testing.T) {
 // P1, P8: if an import is aborted while Redis is down with the fence of a failed cutover, the
 // cluster lifts the fence when Redis returns.
 func TestAbortUnfencesRedisWhenItReturns(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	gate := &commandGate{t: t}
 	redis, h := startRedisSource(t, 1, gate), startImportTarget(t, 1)
 	h.follow(redis.flags()...)
@@ -189,7 +189,7 @@ func TestAbortUnfencesRedisWhenItReturns(t *testing.T) {
 
 // A cutover from a dead Redis server requires consent. If the server returns, it is fenced.
 func TestCutoverFromDeadRedisRequiresConsent(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis, h := startRedisSource(t, 1, nil), startImportTarget(t, 1)
 	redis.do("SET", "k", "v")
 	h.follow(redis.flags()...)
@@ -208,7 +208,7 @@ func TestCutoverFromDeadRedisRequiresConsent(t *testing.T) {
 // P1: if Redis fails over while it is cut off from a cluster that takes over by force, the cluster
 // fences the new master when the partition heals, and keeps serving.
 func TestForcedCutoverFencesNewRedisMaster(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis, h := startRedisSource(t, 3, nil), startImportTarget(t, 1)
 	h.follow(redis.flags()...)
 	// The partition is simulated by never running the cluster and the Sentinels at the same time.
@@ -234,7 +234,7 @@ func TestForcedCutoverFencesNewRedisMaster(t *testing.T) {
 
 // If Redis is gone for good after a forced cutover, the operator can finish the import.
 func TestFinishForgetsLostRedis(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis, h := startRedisSource(t, 1, nil), startImportTarget(t, 1)
 	h.follow(redis.flags()...)
 	redis.Machines[0].Kill()

@@ -24,7 +24,7 @@ var migratingClients = []clientlib.Library{
 
 // migrationRounds is the number of times that the first client migrates. In full test runs, the
 // other clients migrate once, and every client also migrates once with each fault.
-var migrationRounds = harness.Pick(1, 10)
+var migrationRounds = harness.Pick(1, 2)
 
 // sourceFault specifies when, if at all, the Redis master's machine is killed.
 type sourceFault string

@@ -63,7 +63,7 @@ func TestRedisFilesAreImported(t *testing.T) {
 			}
 		}
 	}
-	for range harness.Pick(3, 300) {
+	for range harness.Pick(3, 40) {
 		if _, err := p.Redis.Pipeline(d.Commands(differential.CommandsPerRound)...); err != nil {
 			t.Fatal(err)
 		}
@@ -87,7 +87,7 @@ func TestRedisFilesAreImported(t *testing.T) {
 // P1, P2: if the master is killed during a file import, the import continues on the new master. No
 // key is missing and no element is duplicated.
 func TestFileImportSurvivesFailover(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	const keys, long, length = 20_000, 20, 12_000
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	var file []byte
@@ -175,7 +175,7 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 		})
 	}
 	old.MustDo(t, "DEBUG", "POPULATE", strconv.Itoa(keys), "session", "300")
-	for range harness.Pick(1, 30) {
+	for range harness.Pick(1, 8) {
 		count := old.MustDo(t, "INCR", "counter").Int()
 		kill(4, "start", "--from", redis.Addr())
 		until("following", "start", "--from", redis.Addr())

@@ -20,7 +20,7 @@ func forEachSource(t *testing.T, test func(t *testing.T, redis *redisSource)) {
 	t.Helper()
 	for name, size := range map[string]int{"lone server": 1, "Sentinel": 3} {
 		t.Run(name, func(t *testing.T) {
-			harness.Parallel(t)
+			t.Parallel()
 			test(t, startRedisSource(t, size, nil))
 		})
 	}
@@ -29,7 +29,7 @@ func forEachSource(t *testing.T, test func(t *testing.T, redis *redisSource)) {
 // P1: of two clusters that import from the same source, only one can take over. The other one is
 // fenced, and stays fenced when the source is shut down.
 func TestOnlyOneOfTwoImportersTakesOver(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	forEachSource(t, func(t *testing.T, redis *redisSource) {
 		t.Helper()
 		first, second := startImportTarget(t, 1), startImportTarget(t, 1)
@@ -54,7 +54,7 @@ func TestOnlyOneOfTwoImportersTakesOver(t *testing.T) {
 // P1: if two importers ignore the preflight check and cut over at the same moment, exactly one of
 // them takes over.
 func TestSimultaneousCutoversHaveOneWinner(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	forEachSource(t, func(t *testing.T, redis *redisSource) {
 		t.Helper()
 		winner, loser := startImportTarget(t, 1), startImportTarget(t, 1)
@@ -83,7 +83,7 @@ func TestSimultaneousCutoversHaveOneWinner(t *testing.T) {
 // P8: a cutover is refused while applications could not log in, the data does not fit, or keyspace
 // notifications differ. Start and status report the same findings.
 func TestCutoverEnforcesPreflight(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis := startRedisSource(t, 1, nil, "user app on >p ~* &* +@all", "notify-keyspace-events Egx")
 	redis.do("EVAL", "for i=1,1000 do redis.call('SET', 'session:'..i, string.rep('x', 5000)) end", "0")
 	h := startImportTarget(t, 1, "--maxmemory", "2mb")
@@ -114,7 +114,7 @@ func TestCutoverEnforcesPreflight(t *testing.T) {
 // P4: a cutover is refused if the cluster's clock is ahead of the source's, because sessions would
 // expire early. They remain on Redis.
 func TestCutoverIsRefusedIfClocksDiffer(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis := startRedisSource(t, 1, nil)
 	redis.do("EVAL", "for i=1,200 do redis.call('SET', 'session:'..i, 'in', 'EX', 300) end", "0")
 	h := &importTarget{testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, Tags: []string{"faults"}, Args: []string{"--requirepass", deployment.DataPassword}}), t}
@@ -135,10 +135,10 @@ func TestCutoverIsRefusedIfClocksDiffer(t *testing.T) {
 // P1: if Redis restarts from an old dump, the import halts and keeps its data. The operator decides
 // which side's data survives.
 func TestImportHaltsIfRedisLosesWrites(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for _, keep := range []string{"Holdfast", "Redis"} {
 		t.Run("keep the data of "+keep, func(t *testing.T) {
-			harness.Parallel(t)
+			t.Parallel()
 			redis, h := startRedisSource(t, 1, nil, "appendonly no"), startImportTarget(t, 1)
 			redis.do("SET", "revoked", "in")
 			redis.do("SAVE")
@@ -176,7 +176,7 @@ func TestImportHaltsIfRedisLosesWrites(t *testing.T) {
 // P1: a collection that is larger than a log entry is imported, and returns to Redis in a rollback.
 // That rollback is refused, and the cluster keeps serving, while Redis's maxmemory is too small.
 func TestLargeCollectionIsImported(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	const fields, fieldBytes = 400, 100 << 10
 	redis, h := startRedisSource(t, 1, nil, "appendonly no"), startImportTarget(t, 1)
 	app, values := mustDialData(t, redis.addr()), make([]string, fields)
@@ -210,7 +210,7 @@ func TestLargeCollectionIsImported(t *testing.T) {
 // report the failure. If the server does restart, the cluster fences it again and keeps serving,
 // even if the server's dump predates the cutover.
 func TestFailedConfigRewriteIsReported(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis, h := testkit.StartRedis(t), startImportTargetWith(t, testkit.ClusterOptions{Size: 1}) // Redis has no config file
 	mustQueryData(t, redis.Addr(), "SET", "k", "old")
 	mustQueryData(t, redis.Addr(), "SAVE")
@@ -240,7 +240,7 @@ func TestFailedConfigRewriteIsReported(t *testing.T) {
 // After "import finish", the cluster never contacts the old servers or Sentinels again, even after
 // a restart. The servers stay fenced.
 func TestFinishEndsAllContactWithRedis(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis, h := startRedisSource(t, 3, nil), startImportTarget(t, 1)
 	h.follow(redis.flags()...)
 	h.refuse("following", "finish")
@@ -282,7 +282,7 @@ func TestFinishEndsAllContactWithRedis(t *testing.T) {
 // A managed service offers neither replication nor CONFIG. The operator must accept its limits and
 // stop the applications, and cannot roll back.
 func TestManagedServiceRequiresConsent(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis := startRedisSource(t, 1, nil, `rename-command PSYNC ""`, `rename-command CONFIG ""`)
 	h := startImportTarget(t, 1)
 	redis.do("SET", "k", "v")
@@ -306,7 +306,7 @@ func TestManagedServiceRequiresConsent(t *testing.T) {
 // P1, P4: a server that refuses PSYNC is scanned. It rejects writes during the final scan, so no
 // acknowledged write is lost.
 func TestScanModeLosesNoWrites(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis := startRedisSource(t, 1, nil, `rename-command PSYNC ""`, "user importer on >secret "+strings.TrimPrefix(importRules, "+psync ")+" "+scanRules)
 	h := startImportTarget(t, 1, "--masteruser", "importer", "--masterauth", "secret")
 	redis.do("MSET", "gone", "v", "timed", "v")
@@ -327,7 +327,7 @@ func TestScanModeLosesNoWrites(t *testing.T) {
 
 // P1: the keys of all masters of a Redis Cluster are imported, and the cutover fences all of them.
 func TestRedisClusterIsImported(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	h := startImportTarget(t, 1)
 	var masters []*redisSource
 	var meet []string
@@ -366,7 +366,7 @@ func TestRedisClusterIsImported(t *testing.T) {
 // P1: if an operator switches the roles of a master and its replica, the import follows the new
 // master.
 func TestImportFollowsManualRedisFailover(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	h, old := startImportTargetWith(t, testkit.ClusterOptions{Size: 1}), testkit.StartRedis(t)
 	next := testkit.StartReplica(t, old)
 	h.follow("--from", old.Addr())
@@ -381,7 +381,7 @@ func TestImportFollowsManualRedisFailover(t *testing.T) {
 // P1: a cutover also repoints the Sentinels that were unknown when the import started. That is the
 // case shortly after a rollback, which resets the Sentinels.
 func TestCutoverRepointsSentinelsDiscoveredLater(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis, h := startRedisSource(t, 3, nil), startImportTarget(t, 1)
 	late := redis.Machines[2].Processes[sentinelProcess]
 	late.Kill9()
@@ -403,7 +403,7 @@ func TestCutoverRepointsSentinelsDiscoveredLater(t *testing.T) {
 // Sentinels cannot be pointed at a host name, so a cutover would leave applications without a
 // master.
 func TestSentinelImportIsRefusedIfNodesAnnounceHostNames(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis, h := startRedisSource(t, 1, nil), startImportTarget(t, 1, "--replica-announce-ip", "localhost")
 	redis.startLoneSentinel()
 	h.refuse("cannot be pointed at localhost:", append([]string{"start"}, redis.flags()...)...)

@@ -88,7 +88,7 @@ var importedReads = []string{
 // once during replication and once during the cutover. Each acknowledged increment is applied once,
 // and all keys keep their values and expire times.
 func TestLiveImportAndCutover(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	old := testkit.StartRedis(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	app := testkit.MustDial(t, old.Addr())
@@ -184,7 +184,7 @@ func TestLiveImportAndCutover(t *testing.T) {
 // P1: an import starts only if all data can be imported, and client writes are rejected while it
 // runs. Aborting the import leaves Redis unchanged and the cluster empty and fenced.
 func TestImportIsRejectedOrAborted(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	old := testkit.StartRedis(t, "--repl-diskless-sync", "no")
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	app, holdfast, node := testkit.MustDial(t, old.Addr()), harness.DialMaster(t, c), c.Nodes[0]

@@ -115,7 +115,7 @@ func TestPackagedFilesStartANode(t *testing.T) {
 // CONFIG GET returns every directive that Redis has. CONFIG SET accepts and rejects the same values
 // as Redis.
 func TestConfigAcceptsWhatRedisAccepts(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	ours, theirs := harness.DialMaster(t, c), testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	own, reference := ours.MustDo(t, "CONFIG", "GET", "*").Map(), theirs.MustDo(t, "CONFIG", "GET", "*").Map()
@@ -151,7 +151,7 @@ func TestConfigAcceptsWhatRedisAccepts(t *testing.T) {
 // P1: a node that loses its disk after a cluster secret rotation can rejoin using the file written
 // by CONFIG REWRITE.
 func TestWipedNodeRejoinsWithRewrittenConfig(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	var nodes []*harness.ConfigNode
 	for range 3 {
 		n := harness.NewConfigNode(t)

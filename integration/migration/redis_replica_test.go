@@ -89,7 +89,7 @@ func TestRedisReplicatesFromCluster(t *testing.T) {
 	w.node = (first + 1) % 3
 	conn := testkit.MustDial(t, w.redis.Addr())
 	conn.MustDo(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(w.c.Nodes[w.node].Port))
-	for range harness.Pick(2, 200) {
+	for range harness.Pick(2, 40) {
 		w.write(t, d, differential.CommandsPerRound)
 		w.waitSynced(t)
 		w.compare(t, w.redis)

@@ -16,7 +16,7 @@ import (
 // P1, P8: a rollback under load leaves a working Sentinel deployment. All servers have the data and
 // their previous settings, and the replica that a failover promotes accepts writes.
 func TestRollbackRestoresSentinelDeployment(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis, h := startRedisSource(t, 3, nil, "min-replicas-to-write 1"), startImportTarget(t, 1)
 	h.follow(redis.flags()...)
 	book := startWriteBook(t, redis.addr(), h.master().Addr())
@@ -85,23 +85,23 @@ func (s *redisSource) rejoin(i int, master string) {
 // alone, and the cluster does not serve its stale data. This also holds if the operator put Redis
 // back into service by hand.
 func TestRestartAfterReturnToRedisIsHarmless(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	t.Run("rollback", func(t *testing.T) {
-		harness.Parallel(t)
+		t.Parallel()
 		checkRestartIsHarmless(t, startRedisSource(t, 3, nil), "rolled back", func(_ *redisSource, h *importTarget) {
 			h.runCleanly("rollback")
 			h.killNodes()
 		})
 	})
 	t.Run("manual", func(t *testing.T) {
-		harness.Parallel(t)
+		t.Parallel()
 		forEachSource(t, func(t *testing.T, redis *redisSource) {
 			t.Helper()
 			checkRestartIsHarmless(t, redis, "without a rollback", returnByHand)
 		})
 	})
 	t.Run("manual with no Sentinel running", func(t *testing.T) {
-		harness.Parallel(t)
+		t.Parallel()
 		forEachSource(t, func(t *testing.T, redis *redisSource) {
 			t.Helper()
 			checkRestartIsHarmless(t, redis, "without a rollback", returnAfterLoss)
@@ -163,7 +163,7 @@ func checkRestartIsHarmless(t *testing.T, redis *redisSource, reason string, ret
 // P1: a cluster without an import hands over to a Redis replica under load. The fence does not
 // expire, so the operator may take any amount of time to stop the cluster.
 func TestRollbackToReplicaFencesClusterForGood(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis, h := startRedisSource(t, 1, nil), startImportTarget(t, 1)
 	h.refuse("is not a replica of this cluster", "rollback", "--to", redis.addr())
 	redis.replicateFrom(h.master())
@@ -197,7 +197,7 @@ var rollbackSteps = []faultStep{
 // P1, P8: either side may be killed at any step of a rollback. Repeating the command completes it,
 // and no acknowledged write is lost.
 func TestRollbackSurvivesKillAtEachStep(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	forEachFault(t, rollbackSteps, func(t *testing.T, sequence []string, killRedis bool) {
 		t.Helper()
 		gate := &commandGate{t: t}
@@ -235,7 +235,7 @@ func TestRollbackSurvivesKillAtEachStep(t *testing.T) {
 // P1, P8: if a replica and a Sentinel are down, a rollback still returns the applications to Redis.
 // The cluster reports what is left, and its next master completes it when the machine returns.
 func TestRollbackCompletesWhenMachineReturns(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis, h := startRedisSource(t, 3, nil), startImportTarget(t, 3)
 	h.follow(redis.flags()...)
 	h.runCleanly("cutover")
@@ -260,10 +260,10 @@ func TestRollbackCompletesWhenMachineReturns(t *testing.T) {
 // A Redis server that has a password but no masterauth can replicate from the cluster, whether or
 // not the cluster has a password.
 func TestRollbackSuppliesCredentials(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for _, directive := range []string{"requirepass", "masterauth"} {
 		t.Run("cluster with "+directive, func(t *testing.T) {
-			harness.Parallel(t)
+			t.Parallel()
 			redis := startRedisSource(t, 1, nil)
 			h := startImportTargetWith(t, testkit.ClusterOptions{Size: 1, Args: []string{"--" + directive, deployment.DataPassword}})
 			h.follow(redis.flags()...)
@@ -289,7 +289,7 @@ const (
 
 // An import, a cutover and a rollback work over TLS with a user that has minimal permissions.
 func TestRoundTripWithTLSAndRestrictedUser(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	authority, err := pki.OpenAuthority(filepath.Join(t.TempDir(), "certs"), time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -324,7 +324,7 @@ func TestRoundTripWithTLSAndRestrictedUser(t *testing.T) {
 // The cluster's user exists only on the Redis servers, so it must not be used to log in to a
 // Sentinel that requires no password.
 func TestRestrictedUserWorksWithPasswordlessSentinel(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	redis := startRedisSource(t, 1, nil, restrictedUser)
 	redis.startLoneSentinel()
 	h := startImportTargetWith(t, testkit.ClusterOptions{Size: 1, Args: []string{

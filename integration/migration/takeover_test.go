@@ -14,7 +14,7 @@ import (
 // existing config files alone. An application on another machine connects through the Sentinel
 // ports with TLS and its own ACL user. No user is logged out when the master is killed.
 func TestStartFromRedisDeployment(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if !sandboxWithApplication(t) {
 		return
 	}

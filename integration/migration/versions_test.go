@@ -88,7 +88,7 @@ type versionTest struct {
 // P1, P4: values of all types can be imported from every version of Redis and Valkey, both live and
 // from files. Redis 7.0 and later can then replicate from the cluster.
 func TestImportFromEveryVersion(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	const user, password = "replicas", "secret of the replicas"
 	for _, old := range sourceServers(t) {

@@ -77,7 +77,7 @@ func restartWith(n *testkit.Node, args ...string) {
 // A missing or corrupt log file fails verify and any restore beyond it, but not a restore to an
 // earlier instant. The master reports the missing file and saves its entries again.
 func TestDamagedBackupLog(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	n, target, times := savedNode(t)
 	logs := backupFiles(t, target, "log")
 	damaged := logs[len(logs)-2] // contains k2
@@ -122,7 +122,7 @@ func TestDamagedBackupLog(t *testing.T) {
 // Without one part of its only snapshot, a backup is useless. The master reports the loss and saves
 // a new full backup.
 func TestLostSnapshotPart(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	n, target, times := savedNode(t)
 	if err := os.Remove(backupFiles(t, target, "part")[0]); err != nil {
 		t.Fatal(err)
@@ -144,7 +144,7 @@ func TestLostSnapshotPart(t *testing.T) {
 
 // Once status is healthy after a change of backup-recipient, the new key alone restores everything.
 func TestNewBackupRecipient(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	n, target, keyDir := c.Nodes[0], testkit.MemoryDir(t), testkit.MemoryDir(t)
 	for _, name := range []string{"old", "new"} {
@@ -169,7 +169,7 @@ func TestNewBackupRecipient(t *testing.T) {
 
 // A cluster that has never saved a backup is not healthy, whichever node is master.
 func TestUnwritableBackupTargetIsUnhealthy(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	obstacle := filepath.Join(testkit.MemoryDir(t), "file")
 	if err := os.WriteFile(obstacle, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -194,7 +194,7 @@ func TestUnwritableBackupTargetIsUnhealthy(t *testing.T) {
 
 // A node that starts from an earlier copy of its disk refuses to save and raises an alarm.
 func TestClonedDiskRaisesBackupAlarm(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	n, target, _ := savedNode(t)
 	n.Kill9()
 	clone := filepath.Join(testkit.MemoryDir(t), "clone")

@@ -75,7 +75,7 @@ var startupCases = map[string]startupCase{
 // check-config fails exactly when the node would fail to start. It prints the same error and
 // warnings as the node but does not create the data directory.
 func TestCheckConfigAgreesWithStartup(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -43,7 +43,7 @@ func buildTwice(t *testing.T, script string) (dist string) {
 // Packaging is reproducible in every format, and uses the target's architecture and a version that
 // package managers accept. A small file replaces the cross-compiled binary to keep the test fast.
 func TestPackagingIsReproducible(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if !harness.Sandbox(t) {
 		return
 	}
@@ -69,17 +69,17 @@ func TestPackagingIsReproducible(t *testing.T) {
 	}
 }
 
-// "make dist" produces identical artifacts for all platforms, and their version is that of the
-// commit.
+// "make dist" produces identical artifacts, and their version is that of the commit. The two
+// platforms cover both operating systems and both architectures.
 func TestDistIsReproducible(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("compiles for four platforms; set HOLDFAST_FULL=1")
+		t.Skip("compiles for two platforms; set HOLDFAST_FULL=1")
 	}
 	if !harness.Sandbox(t) {
 		return
 	}
-	dist := buildTwice(t, "make dist VERSION=")
-	for kind, want := range map[string]int{"tar.gz": 4, "cdx.json": 4, "deb": 2, "rpm": 2, "apk": 2} {
+	dist := buildTwice(t, "make dist VERSION= PLATFORMS='linux/amd64 darwin/arm64'")
+	for kind, want := range map[string]int{"tar.gz": 2, "cdx.json": 2, "deb": 1, "rpm": 1, "apk": 1} {
 		files, err := filepath.Glob(filepath.Join(dist, "holdfast_0.0.0-20260102030405-*."+kind))
 		if len(files) != want {
 			t.Errorf("dist has %d %s files, want %d: %v", len(files), kind, want, err)

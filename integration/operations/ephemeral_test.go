@@ -14,7 +14,7 @@ import (
 // An ephemeral node writes no file, ignores an existing data directory, keeps its Raft port closed,
 // and reports that it persists nothing.
 func TestEphemeralNodeUsesNoFiles(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

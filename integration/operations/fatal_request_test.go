@@ -153,7 +153,7 @@ func checkSkipped(t *testing.T, c *testkit.Cluster) {
 // acknowledged write is lost, and their digests match. The decision to skip the request survives
 // restarts and also applies on a node that is rebuilt from the log.
 func TestRunbookRecoversFromFatalRequest(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1, 2)
 	writers := workload.StartWriters(t, c, 4, "fatal")
 	testkit.Eventually(t, harness.Timeout, "the writers make progress", func() error {
@@ -208,7 +208,7 @@ func rebuild(t *testing.T, n *testkit.Node) {
 // skips the request even if it would no longer cause a crash. Exports and restores never execute
 // the request, either before or after RAFT SKIP.
 func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	backups := testkit.MemoryDir(t)
 	c := startCrashing(t, testkit.ClusterOptions{Args: []string{"--backup-to", backups}}, 0, 1, 2)
 	at := c.WaitMaster(harness.Timeout)
@@ -266,7 +266,7 @@ func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
 // RAFT SKIP is rejected if another node has applied the request, even if that node is declared
 // down. Rebuilding the crashing node repairs the cluster.
 func TestSkipIsRejectedOnceApplied(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := startCrashing(t, testkit.ClusterOptions{}, 0)
 	sendFatal(t, c.Nodes[c.WaitMaster(harness.Timeout)])
 	request := superviseUntilPaused(t, c.Nodes[0])
@@ -294,7 +294,7 @@ func TestSkipIsRejectedOnceApplied(t *testing.T) {
 // If a node was declared down but had in fact applied the skipped request, it exits when it comes
 // back.
 func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1)
 	survivor := c.Nodes[2]
 	makeMaster(t, c, 2)
@@ -318,7 +318,7 @@ func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
 // and RAFT SNAPSHOT. Once both have been run, a new node can join without executing the request,
 // which would otherwise crash it.
 func TestRecoverFromSurvivorOfFatalRequest(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1)
 	survivor := c.Nodes[2]
 	makeMaster(t, c, 2)
@@ -369,7 +369,7 @@ func makeMaster(t *testing.T, c *testkit.Cluster, i int) {
 // A lone node pauses after being killed twice while executing a harmless request. It can then be
 // shut down cleanly, and it executes the request after a restart.
 func TestRestartRetriesSuspectedRequest(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := startCrashing(t, testkit.ClusterOptions{Size: 1}, 0)
 	n := c.Nodes[0]
 	sendFatal(t, n)

@@ -99,7 +99,7 @@ type containerSetup struct {
 // Both images build from the files tracked by git. A container started from either image runs as
 // the image's user, serves clients and passes the image's health check.
 func TestImagesServe(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("requires root to create files owned by other users")
 	}

@@ -101,7 +101,7 @@ func checkHTTPOK(t testing.TB, url string) {
 // node replaces a stale socket left by a killed node, but not a socket that is in use. It removes
 // its socket on shutdown.
 func TestUnixSocket(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -110,7 +110,7 @@ func (n *fullNode) checkEviction(t *testing.T, policy string, maxMemory, size in
 // and the process never exceeds memory-limit. Sessions that have a TTL are not evicted under
 // noeviction, or because memory-limit is reached.
 func TestFullNodeStaysWithinMemoryLimit(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	const (
 		limit     = 192 << 20
 		maxMemory = 24 << 20
@@ -178,7 +178,7 @@ func TestFullNodeIsNotOOMKilled(t *testing.T) {
 // P6: all nodes evict the same keys while clients write more than maxmemory, even if the master is
 // killed partway through. The new master applies the same policy.
 func TestEvictionContinuesAfterFailover(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	const maxMemory = 4 << 20
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	c.WaitHealthy(harness.Timeout)

@@ -24,7 +24,7 @@ var (
 
 // Each alert has a test case in which it fires and one in which it does not.
 func TestAlertRules(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	tests := filepath.Join(filepath.Dir(rulesFile), "rules_test.yaml")
 	shell(t, "promtool", "test", "rules", tests)
 	for _, config := range []string{"prometheus/prometheus.yaml", "cloudwatch/prometheus.yaml"} {
@@ -122,7 +122,7 @@ func (m monitor) alert(t testing.TB, name, peer string) error {
 // Prometheus scrapes real nodes using the files in deploy/prometheus. Every dashboard query has a
 // result, every metric used by a rule exists, and a dead master raises an alert.
 func TestPrometheusScrapesCluster(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", t.TempDir()}})
 	m := startPrometheus(t, c)
 	stop, clients := make(chan struct{}), testkit.MustDial(t, c.Nodes[c.WaitMaster(harness.Timeout)].Addr())

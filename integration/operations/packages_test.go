@@ -16,7 +16,7 @@ import (
 // with the package's user, configuration and command line serves clients. Removing the package
 // leaves the data in place.
 func TestDebianPackageServes(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if !harness.Sandbox(t) {
 		return
 	}

@@ -42,7 +42,7 @@ func listSessions(t testing.TB, c *testkit.Client) (list []string) {
 // node's files, both into Redis and into the cluster. They keep their expire times. The other two
 // nodes keep serving. Logins and logouts since the FLUSHALL take precedence over the restored data.
 func TestRestoreAfterFlushAll(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	client := testkit.MustDial(t, c.Nodes[at].Addr())
@@ -195,6 +195,7 @@ func recordRun(t *testing.T, node *testkit.Node, rng *rand.Rand, steps int) (run
 
 // Exports of a recorded run, taken at random points in time, match a model.
 func TestPointInTimeExportsMatchModel(t *testing.T) {
+	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))

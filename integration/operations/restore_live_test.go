@@ -73,7 +73,7 @@ func (r *liveRestore) expect(pairs ...string) {
 // However a session ends, before or after the FLUSHALL, and whether or not the backup has recorded
 // it, a restore does not bring it back.
 func TestRestoreDoesNotUndoLogouts(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	r := newLiveRestore(t, "MSET del in del-after in unsaved in expire in overwrite in; SET stay in EX 3600; SADD tokens t1 t2; HSET hash user ada csrf x")
 	r.do(r.app, "DEL del; PEXPIRE expire 1; SET overwrite revoked KEEPTTL; SREM tokens t1; HDEL hash user")
 	r.do(r.admin, "FLUSHALL")
@@ -95,7 +95,7 @@ func TestRestoreDoesNotUndoLogouts(t *testing.T) {
 // Keys that were written since the FLUSHALL keep their new values, unless they were only added to
 // or the operator includes them.
 func TestRestoreReplacesPresentKeysOnRequest(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	r := newLiveRestore(t, "HSET sess user ada seen 1; SET n 1000; SADD index a")
 	r.do(r.admin, "FLUSHALL")
 	r.do(r.app, "HSET sess seen 2; INCR n; SADD index b")
@@ -107,7 +107,7 @@ func TestRestoreReplacesPresentKeysOnRequest(t *testing.T) {
 
 // --undo-until separates a mistake from logouts that use the same command and user.
 func TestRestoreUndoesOnlyTheNamedPeriod(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	r := newLiveRestore(t, "HSET a user ada csrf x; HSET b user bob csrf y")
 	r.do(r.app, "HDEL a user")
 	until := markTime(t, r.admin)
@@ -118,7 +118,7 @@ func TestRestoreUndoesOnlyTheNamedPeriod(t *testing.T) {
 
 // A restore fails if it cannot read the cluster's log or write a key, and can then be repeated.
 func TestRestoreFailsIfIncomplete(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	r := newLiveRestore(t, "MSET a 1 b 2; SELECT 1; SET c 3")
 	r.do(r.admin, "FLUSHALL; ACL SETUSER default resetkeys ~a ~c")
 	r.restore("--undo FLUSHALL", false, "Restored 2 keys", "1 key could not be written", "NOPERM")

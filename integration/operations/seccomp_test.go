@@ -15,7 +15,7 @@ import (
 // P1: a node works and loses no data when a seccomp filter denies one of the less common system
 // calls. It logs the missing feature once.
 func TestDeniedSystemCalls(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -71,7 +71,7 @@ func (p statusPage) waitText(selector string, parts ...string) {
 // quorum, and the loss and return of the replica itself. Its link to the runbook leads to a
 // heading. The only console errors are the requests that fail while the replica is down.
 func TestStatusPageFollowsFailures(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	const name = "<i>sessions</i>" // must not be parsed as HTML
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{
 		"--master-name", name + "," + testkit.MasterName, "--maxmemory", "64mb",

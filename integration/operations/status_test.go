@@ -47,7 +47,7 @@ func waitStatus(t *testing.T, n *testkit.Node, code int, parts ...string) string
 // Two nodes fail one after the other. Each time, the survivors report how many nodes are up, which
 // ones to start and why the master changed.
 func TestStatusSuggestsRemedies(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	for _, n := range c.Nodes {
 		waitStatus(t, n, 0, "Healthy: ", "3 of 3 nodes responding. The cluster tolerates 1 node failure.\n")

@@ -58,7 +58,7 @@ func checkLevelOneRules(t testing.TB, n *testkit.Node) {
 // downgraded later exits before applying an entry, and the others keep serving. The level2 build
 // tag simulates the newer release.
 func TestRollingUpgrade(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -58,7 +58,7 @@ func aclLog(t *testing.T, c *testkit.Client) (entries, clients []string) {
 // ACL denials inside scripts appear in ACL LOG as they do in Redis. They are counted only on the
 // master, even if a replica forwarded the script.
 func TestDenialsInScriptsAreLogged(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	redis := testkit.StartRedis(t)
 	reference := testkit.MustDial(t, redis.Addr())

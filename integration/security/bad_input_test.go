@@ -65,7 +65,7 @@ func (p *probe) finish() {
 
 // P7: malformed input closes only the sender's connection, on every port of a master or replica.
 func TestMalformedRequestsAreIsolated(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	p := startProbe(t)
 	defer p.checkUnharmed(t)
 	c := p.cluster
@@ -246,7 +246,7 @@ func TestSlowAndIdleClientsAreIsolated(t *testing.T) {
 // P7: before AUTH, commands are rejected, and a request that exceeds 10 arguments or 16 KiB closes
 // the connection.
 func TestUnauthenticatedClientsAreRejected(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
@@ -303,7 +303,7 @@ func TestUnauthenticatedClientsAreRejected(t *testing.T) {
 // P1, P7: a node cannot join if it has the wrong secret or the same ID as a running node. It logs
 // the reason, and the cluster is unaffected.
 func TestIntrudersCannotJoin(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	p := startProbe(t)
 	defer p.checkUnharmed(t)
 	c := p.cluster
@@ -359,7 +359,7 @@ func checkExcluded(t testing.TB, intruder *testkit.Node) {
 // P1, P7: a node refuses to start with a data directory that is in use or belongs to another node
 // or cluster, and leaves the directory unchanged.
 func TestWrongDataDirectoryIsRejected(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	p := startProbe(t)
 	defer p.checkUnharmed(t)
 	c := p.cluster
@@ -404,6 +404,7 @@ func copyDir(t testing.TB, from string) string {
 
 // P7: clients in excess of maxclients receive an error.
 func TestMaxClientsIsEnforced(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--maxclients", "50"}})
 	addr := c.Nodes[0].Addr()
 	rejected := 0
@@ -423,7 +424,7 @@ func TestMaxClientsIsEnforced(t *testing.T) {
 
 // P7: connections that are reset immediately, on any port, do not affect other clients.
 func TestPortScansAreHarmless(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	p := startProbe(t)
 	defer p.checkUnharmed(t)
 	c := p.cluster

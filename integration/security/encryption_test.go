@@ -86,7 +86,7 @@ func newKeyFile(t testing.TB) string {
 // docs/guides/secure.md. If the key is wrong or missing, the node refuses to start, logs the reason
 // and loses no data.
 func TestEncryptRekeyAndDecrypt(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	n, token := encryptedNode{harness.NewConfigNode(t)}, "token"+rand.Text()
 	has := func(c *testkit.Client) {
 		if got := c.MustDo(t, "GET", "session"); string(got.Text) != token {

@@ -36,7 +36,7 @@ func tlsFlags(t testing.TB, hosts ...string) (flags []string) {
 // neither replicate nor vote, even if it uses a member's ID, address and data directory. Members
 // log the rejection once rather than on every attempt.
 func TestImpostorsCannotReplicateOrVote(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	const host = "127.0.0.1"
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(tlsFlags(t, host), "--tls-replication", "yes")})
 	distrusted := []string{"TLS handshake with peer failed", "connection=inbound"}

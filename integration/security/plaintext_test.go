@@ -72,7 +72,7 @@ func (p *scanner) search(location string, text []byte) {
 // metrics, errors or diagnostic replies. As a control, the same search finds the tokens on the
 // network and on disk when TLS and encryption are off.
 func TestSecretsDoNotLeak(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if !harness.Sandbox(t) {
 		return
 	}

@@ -19,7 +19,7 @@ import (
 // after masterauth is changed in their config files. A node that then loses its disk knows only the
 // new password, so it is rejected until RAFT SECRET is run on the master. No password is logged.
 func TestSecretIsDerivedFromMasterauth(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	dir := t.TempDir()
 	file := func(i int) string { return filepath.Join(dir, fmt.Sprintf("n%d.conf", i+1)) }
 	edit := func(i int, password string) {
@@ -98,7 +98,7 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 // P1, P8: the cluster secret is rotated repeatedly while clients write to the master and through a
 // replica. No write is lost, no command fails and the master does not change.
 func TestSecretRotationUnderLoad(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	at := c.WaitHealthy(harness.Timeout)
 	master := c.Nodes[at]

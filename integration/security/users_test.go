@@ -94,7 +94,7 @@ func TestRevokedPermissionAppliesImmediately(t *testing.T) {
 // P1, P6: ACL changes, including deletions, are replicated to all nodes. They survive failovers,
 // snapshots and restarts, and reach nodes that join later.
 func TestUsersSurviveFailoverAndRestart(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	c.WaitHealthy(harness.Timeout)
 	admin := harness.NewRetryClient(t, c)

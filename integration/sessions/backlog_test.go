@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // backlogServer is a master and the Sentinels that monitor it.
@@ -19,23 +20,19 @@ type backlogServer struct {
 	sentinels []string
 }
 
-// onBacklogServers runs test against a single node with default settings. If HOLDFAST_FULL is set,
-// it uses three nodes, and also runs test against Redis to validate the test itself.
+// onBacklogServers runs test in parallel against a single node with default settings. Full test
+// runs use three nodes, and also run test against Redis to validate the test itself.
 func onBacklogServers(t *testing.T, test func(t *testing.T, s backlogServer)) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	full := os.Getenv("HOLDFAST_FULL") != ""
+	t.Parallel()
 	t.Run("holdfast", func(t *testing.T) {
-		opts := testkit.ClusterOptions{Size: 1}
-		if full {
-			opts.Size = 3
-		}
-		c := testkit.StartCluster(t, opts)
+		c := harness.StartStableCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3)})
 		test(t, backlogServer{c.Nodes[c.WaitMaster(clusterTimeout)].Addr(), c.Sentinels()})
 	})
-	if !full {
+	if !harness.Long() {
 		return
 	}
 	t.Run("redis", func(t *testing.T) {

@@ -28,7 +28,8 @@ func Pick[T any](short, full T) T {
 
 // Parallel marks a test as able to tolerate a busy machine. Such tests run in parallel after the
 // package's serial tests. They spend most of their time waiting, so "make test" runs four at a time
-// even on machines with fewer CPUs. In full test runs, every test runs alone.
+// even on machines with fewer CPUs. In full test runs, the test runs alone. If it has neither more
+// load nor stricter limits there, call t.Parallel instead.
 func Parallel(t *testing.T) {
 	t.Helper()
 	if !Long() {
