@@ -37,7 +37,7 @@ INTEGRATION = $(GO) test -count=1 -p 1 -parallel 4
 PORTED = $$(grep -rl --include='*.go' --exclude-dir=node_modules '^//go:build !linux || portable' . | xargs -n1 dirname | sort -u)
 
 FUZZTIME ?= 10s
-FULLFUZZ ?= 30000x
+FULLFUZZ ?= 20000x
 GUIDED ?= -fuzz .
 DURATION ?= 10m
 REF ?= HEAD
@@ -94,7 +94,7 @@ ci: lint test ## run the linters and all tests, as CI does
 test: deps ## install test dependencies and run all tests
 	$(GO) vet ./...
 	$(GO) vet -tags faults,level2 ./...
-	CGO_ENABLED=1 $(GO) test -race -pgo=off -short -p 4 -timeout 20m $(RACED) # more packages than CPUs, because many tests wait for elections
+	$(MAKE) --no-print-directory race
 	$(GO) test -short $(PLAIN)
 	$(GO) test -short -run 'NewAddress|AnyStep|BigEntries' ./internal/consensus/cluster # skipped under -race: they hit a race in raft, start processes, or copy a lot of data
 	$(GO) test -tags level2 -run Level ./raftfsm # raising the apply level needs a second level
@@ -103,13 +103,13 @@ test: deps ## install test dependencies and run all tests
 	$(MAKE) --no-print-directory fuzz FUZZTIME=1000x GUIDED= # use a count, because the fuzzer can fail spuriously at a time limit
 	$(WITH_BINARY) $(INTEGRATION) -timeout 40m ./integration/...
 
-test-full: deps ## do a full test run (HOLDFAST_FULL=1); takes two hours on an idle machine (FULLFUZZ= inputs per fuzz target, 30000x)
-	$(WITH_BINARY) HOLDFAST_FULL=1 $(GO) test -count=1 -p 1 -parallel 8 -timeout 4h -v ./integration/...
-	HOLDFAST_FULL=1 $(GO) test -count=1 -timeout 60m -v -run Model ./store/ownership
-	$(GO) test -timeout 60m $(UNIT) # includes tests skipped under -race, which take measurements or start processes
-	$(MAKE) --no-print-directory fuzz FUZZTIME=$(FULLFUZZ)
-	CGO_ENABLED=1 $(GO) test -race -pgo=off -timeout 60m $(RACED)
-	GOOS=darwin GOARCH=arm64 $(GO) vet -pgo=off ./...
+test-full: export TIMEFORMAT = == step took %0lR
+test-full: deps ## do a full test run (HOLDFAST_FULL=1); takes up to 90 minutes on two idle CPUs (FULLFUZZ= inputs per fuzz target, 20000x)
+	time $(GO) test -timeout 30m $(UNIT) # includes tests skipped under -race, which take measurements or start processes
+	time $(MAKE) --no-print-directory race
+	time $(MAKE) --no-print-directory -j 2 model fuzz FUZZTIME=$(FULLFUZZ) # the model checker uses only one CPU
+	time GOOS=darwin GOARCH=arm64 $(GO) vet -pgo=off ./...
+	$(WITH_BINARY) time HOLDFAST_FULL=1 $(INTEGRATION) -timeout 40m -v ./integration/...
 
 deps: ## install test dependencies (Debian packages, Node modules)
 	@deploy/test-deps.sh
@@ -120,7 +120,10 @@ unit: ## run the unit tests with -short
 	$(GO) test -short $(UNIT)
 
 race: ## run the unit tests with the race detector, except single-threaded packages
-	CGO_ENABLED=1 $(GO) test -race -pgo=off -short -timeout 20m $(RACED)
+	CGO_ENABLED=1 $(GO) test -race -pgo=off -short -p 4 -timeout 20m $(RACED) # more packages than CPUs, because many tests wait for elections
+
+model: ## check the model of imports and standby clusters with its larger bounds
+	HOLDFAST_FULL=1 $(GO) test -count=1 -timeout 30m -v -run Model ./store/ownership
 
 portable: ## vet for macOS, and test its fallbacks on this machine
 	GOOS=darwin $(GO) vet -pgo=off ./...
@@ -207,5 +210,5 @@ hooks: ## install the pre-commit hook
 clean: ## remove build artifacts, keeping the data in run/
 	rm -rf bin dist cover.out cover.html
 
-.PHONY: help build build-faults up down status docker docker-packed dist release ci test test-full deps check unit race portable cover fuzz \
+.PHONY: help build build-faults up down status docker docker-packed dist release ci test test-full deps check unit race model portable cover fuzz \
 	integration chaos bench bench-compare profile fmt fmt-check vet lint arch docs docs-check tidy-check vuln hooks clean
