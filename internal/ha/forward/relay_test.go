@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -370,124 +371,11 @@ func TestDisconnectFailsRequestsImmediately(t *testing.T) {
 	}
 }
 
-// The Relay quickly gives up on an unreachable master and moves on to the next one (P8).
-func TestDialToDeadMasterTimesOut(t *testing.T) {
-	testkit.Retry(t, 5, func(t testing.TB) {
-		r := newRelayRig(t)
-		r.cfg.DialTimeout = 50 * time.Millisecond
-		r.unreachable.Store("n2", true)
-		r.SetRoute(ToMaster)
-		b := r.submit("a")
-		testkit.Pause(t.Context(), 20*time.Millisecond) // let the dial start
-		r.follow("n3")
-		testkit.Within(t, masterTimeout/2, "the next master's response", func() { r.want(b, command.Replied) })
-	})
-}
-
 func TestInDoubtOutcomeReachesClient(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.InDoubt)
 	r.SetRoute(ToMaster)
 	r.want(r.submit("a", "b"), command.InDoubt, command.InDoubt)
-}
-
-// If no master is found in time, commands are rejected, with different errors for reads and writes.
-func TestCommandsAreRejectedWithoutMaster(t *testing.T) {
-	t.Parallel()
-	r := newRelayRig(t)
-	r.follow("")
-	r.SetRoute(ToMaster)
-	b := command.NewBatch()
-	b.Requests = []command.Request{
-		{Call: call(r.tb, "set", "a", "b")},
-		{Call: call(r.tb, "get", "a")},
-	}
-	r.Submit(b)
-	r.want(b, command.Rejected, command.Rejected)
-	for i, want := range []resp.Error{resp.ErrReadOnly, resp.ErrMasterDown} {
-		if got := string(b.Requests[i].Reply.Bytes()); got != string(want) {
-			t.Errorf("request %d: %s", i, got)
-		}
-	}
-	if err := r.Confirm(t.Context()); err == nil {
-		t.Error("Confirm succeeded without a master")
-	}
-	if _, err := r.Acknowledged(t.Context(), 1); !errors.Is(err, ErrRefused) {
-		t.Errorf("acknowledged: %v", err)
-	}
-}
-
-// maxAttempts returns the number of attempts allowed for a command that has waited since the given
-// time.
-func maxAttempts(since time.Duration) int64 {
-	return 20 + int64((testkit.Now()-since)/(maxRetryPause*2/3))
-}
-
-// Commands poll for a master with backoff, so that they do not take CPU time from the election
-// (P8).
-func TestWaitingForMasterBacksOff(t *testing.T) {
-	testkit.Retry(t, 3, func(t testing.TB) { // the command waits at most masterTimeout
-		r := newRelayRig(t)
-		r.follow("")
-		r.SetRoute(ToMaster)
-		var polls atomic.Int64
-		r.cfg.Master = func() string {
-			polls.Add(1)
-			return *r.master.Load()
-		}
-		start := testkit.Now()
-		b := r.submit("a")
-		testkit.Pause(t.Context(), 320*time.Millisecond)
-		if got := polls.Load(); got > maxAttempts(start) {
-			t.Errorf("polled for the master %d times", got)
-		}
-		r.follow("n2")
-		r.want(b, command.Replied)
-	})
-}
-
-// Retries also back off when the old master keeps rejecting a command (P8).
-func TestRetriesOnOldMasterBackOff(t *testing.T) {
-	r := newRelayRig(t)
-	r.nodes["n2"].set(command.Rejected)
-	r.SetRoute(ToMaster)
-	start := testkit.Now()
-	b := r.submit("a")
-	testkit.Pause(t.Context(), 320*time.Millisecond)
-	if got := r.stats.retries.Load(); int64(got) > maxAttempts(start) {
-		t.Errorf("%d attempts", got)
-	}
-	r.follow("n3")
-	r.want(b, command.Replied)
-}
-
-// A command is rejected within the timeout even if the reported master has stepped down and there
-// is no quorum to elect another (P8).
-func TestRetriesEventuallyTimeOut(t *testing.T) {
-	t.Parallel()
-	r := newRelayRig(t)
-	r.nodes["n2"].set(command.Rejected)
-	r.SetRoute(ToMaster)
-	start := testkit.Now()
-	r.want(r.submit("a"), command.Rejected)
-	if took := testkit.Now() - start; took < masterTimeout {
-		t.Errorf("rejected after only %v", took)
-	}
-}
-
-// A node that becomes the master executes the commands that it was about to forward.
-func TestNewMasterExecutesPendingCommands(t *testing.T) {
-	testkit.Retry(t, 3, func(t testing.TB) { // the command waits at most masterTimeout
-		r := newRelayRig(t)
-		r.follow("")
-		r.SetRoute(ToMaster)
-		b := r.submit("a")
-		r.follow("n1")
-		r.want(b, command.Replied)
-		if len(r.here) != 1 {
-			t.Errorf("executed %v locally", r.here)
-		}
-	})
 }
 
 // WAIT still counts replicas if the forwarding node itself becomes the master.
@@ -535,10 +423,9 @@ func TestHalfClosedClientsAreServed(t *testing.T) {
 			r.want(b, want)
 		}
 	}
-	scenario(t, true, store.WaitID{}, command.InDoubt)
-	scenario(t, false, store.WaitID{Process: 1, Seq: 1}, command.InDoubt)
-	// The client is considered disconnected after lateAfter.
-	testkit.Retry(t, 10, func(t testing.TB) {
+	synctest.Test(t, func(t *testing.T) { // the client is considered disconnected after lateAfter
+		scenario(t, true, store.WaitID{}, command.InDoubt)
+		scenario(t, false, store.WaitID{Process: 1, Seq: 1}, command.InDoubt)
 		scenario(t, false, store.WaitID{}, command.Replied)
 	})
 }

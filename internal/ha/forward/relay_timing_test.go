@@ -1,0 +1,132 @@
+package forward
+
+import (
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// The Relay quickly gives up on an unreachable master and moves on to the next one (P8).
+func TestDialToDeadMasterTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRelayRig(t)
+		r.cfg.DialTimeout = 50 * time.Millisecond
+		r.unreachable.Store("n2", true)
+		r.SetRoute(ToMaster)
+		b := r.submit("a")
+		synctest.Wait() // the dial has started
+		r.follow("n3")
+		start := time.Now()
+		r.want(b, command.Replied)
+		if took := time.Since(start); took > r.cfg.DialTimeout+maxRetryPause {
+			t.Errorf("the next master responded after %v", took)
+		}
+	})
+}
+
+// If no master is found in time, commands are rejected, with different errors for reads and writes.
+func TestCommandsAreRejectedWithoutMaster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRelayRig(t)
+		r.follow("")
+		r.SetRoute(ToMaster)
+		b := command.NewBatch()
+		b.Requests = []command.Request{
+			{Call: call(r.tb, "set", "a", "b")},
+			{Call: call(r.tb, "get", "a")},
+		}
+		r.Submit(b)
+		r.want(b, command.Rejected, command.Rejected)
+		for i, want := range []resp.Error{resp.ErrReadOnly, resp.ErrMasterDown} {
+			if got := string(b.Requests[i].Reply.Bytes()); got != string(want) {
+				t.Errorf("request %d: %s", i, got)
+			}
+		}
+		if err := r.Confirm(t.Context()); err == nil {
+			t.Error("Confirm succeeded without a master")
+		}
+		if _, err := r.Acknowledged(t.Context(), 1); !errors.Is(err, ErrRefused) {
+			t.Errorf("acknowledged: %v", err)
+		}
+	})
+}
+
+// A command that has waited for backoffPeriod has made at most maxAttempts attempts.
+const (
+	backoffPeriod = 320 * time.Millisecond
+	maxAttempts   = 20 + int64(backoffPeriod/(maxRetryPause*2/3))
+)
+
+// Commands poll for a master with backoff, so that they do not take CPU time from the election
+// (P8).
+func TestWaitingForMasterBacksOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRelayRig(t)
+		r.follow("")
+		r.SetRoute(ToMaster)
+		var polls atomic.Int64
+		r.cfg.Master = func() string {
+			polls.Add(1)
+			return *r.master.Load()
+		}
+		b := r.submit("a")
+		testkit.Pause(t.Context(), backoffPeriod)
+		if got := polls.Load(); got > maxAttempts {
+			t.Errorf("polled for the master %d times", got)
+		}
+		r.follow("n2")
+		r.want(b, command.Replied)
+	})
+}
+
+// Retries also back off when the old master keeps rejecting a command (P8).
+func TestRetriesOnOldMasterBackOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRelayRig(t)
+		r.nodes["n2"].set(command.Rejected)
+		r.SetRoute(ToMaster)
+		b := r.submit("a")
+		testkit.Pause(t.Context(), backoffPeriod)
+		if got := r.stats.retries.Load(); int64(got) > maxAttempts {
+			t.Errorf("%d attempts", got)
+		}
+		r.follow("n3")
+		r.want(b, command.Replied)
+	})
+}
+
+// A command is rejected within the timeout even if the reported master has stepped down and there
+// is no quorum to elect another (P8).
+func TestRetriesEventuallyTimeOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRelayRig(t)
+		r.nodes["n2"].set(command.Rejected)
+		r.SetRoute(ToMaster)
+		start := time.Now()
+		r.want(r.submit("a"), command.Rejected)
+		if took := time.Since(start); took < masterTimeout {
+			t.Errorf("rejected after only %v", took)
+		}
+	})
+}
+
+// A node that becomes the master executes the commands that it was about to forward.
+func TestNewMasterExecutesPendingCommands(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRelayRig(t)
+		r.follow("")
+		r.SetRoute(ToMaster)
+		b := r.submit("a")
+		r.follow("n1")
+		r.want(b, command.Replied)
+		if len(r.here) != 1 {
+			t.Errorf("executed %v locally", r.here)
+		}
+	})
+}
