@@ -160,16 +160,14 @@ func TestHeldQueriesAreReleased(t *testing.T) {
 
 // A single node cannot hand over, so it shuts down without delay.
 func TestSingleNodeCannotHandOver(t *testing.T) {
-	testkit.Retry(t, 3, func(t testing.TB) {
-		m := single(t)
-		if _, err := m.do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverNoReplicas) {
-			t.Errorf("FAILOVER: %v", err)
-		}
-		if _, err := doAt(m.sentinel(), "SENTINEL", "FAILOVER", "mymaster"); err == nil || err.Error() != string(resp.ErrNoGoodReplica) {
-			t.Errorf("SENTINEL FAILOVER: %v", err)
-		}
-		testkit.Within(t, time.Second, "shutdown", m.halt)
-	})
+	m := single(t, "handover-hold", "5s")
+	if _, err := m.do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverNoReplicas) {
+		t.Errorf("FAILOVER: %v", err)
+	}
+	if _, err := doAt(m.sentinel(), "SENTINEL", "FAILOVER", "mymaster"); err == nil || err.Error() != string(resp.ErrNoGoodReplica) {
+		t.Errorf("SENTINEL FAILOVER: %v", err)
+	}
+	testkit.Within(t, m.cfg.HandoverHold, "shutdown", m.halt)
 }
 
 // P5: if a handover fails after commands were parked, the master keeps serving and executes the

@@ -20,62 +20,56 @@ import (
 // command in doubt.
 func TestShutdownAnswersCommandsInFlight(t *testing.T) {
 	t.Parallel()
-	always := t
-	testkit.Retry(t, 3, func(t testing.TB) { // shutdown waits at most two seconds for clients
-		m := single(t)
-		const clients, depth = 8, 20
-		var wg sync.WaitGroup
-		var written atomic.Int64
-		endings := make(chan string, clients)
-		for i := range clients {
-			c := m.dial()
-			wg.Go(func() {
-				var pipeline [][]string
-				for range depth {
-					pipeline = append(pipeline, []string{"INCR", "n" + itoa(i)})
-				}
-				for {
-					replies, err := c.Pipeline(pipeline...)
-					for _, r := range replies {
-						if r.Err() != nil {
-							endings <- r.String()
-							return
-						}
-					}
-					written.Add(int64(len(replies)))
-					if err != nil {
-						endings <- partial(len(replies), depth)
+	m := single(t)
+	const clients, depth = 8, 20
+	var wg sync.WaitGroup
+	var written atomic.Int64
+	endings := make(chan string, clients)
+	for i := range clients {
+		c := m.dial()
+		wg.Go(func() {
+			var pipeline [][]string
+			for range depth {
+				pipeline = append(pipeline, []string{"INCR", "n" + itoa(i)})
+			}
+			for {
+				replies, err := c.Pipeline(pipeline...)
+				for _, r := range replies {
+					if r.Err() != nil {
+						endings <- r.String()
 						return
 					}
 				}
-			})
-		}
-		testkit.Eventually(t, soon, "writes succeed", func() error { return testkit.Check(written.Load() > 1000, "%d", written.Load()) })
-		m.halt()
-		wg.Wait()
-		close(endings)
-		for e := range endings {
-			if e != "" {
-				t.Errorf("a client's last pipeline ended with %s", e)
+				written.Add(int64(len(replies)))
+				if err != nil {
+					endings <- partial(len(replies), depth)
+					return
+				}
 			}
+		})
+	}
+	testkit.Eventually(t, soon, "writes succeed", func() error { return testkit.Check(written.Load() > 1000, "%d", written.Load()) })
+	m.halt()
+	wg.Wait()
+	close(endings)
+	for e := range endings {
+		if e != "" {
+			t.Errorf("a client's last pipeline ended with %s", e)
 		}
-		m.start()
-		m.waitRole("master")
-		var sum int64
-		for i := range clients {
-			r, err := m.do("GET", "n"+itoa(i))
-			if err != nil {
-				t.Fatal(err)
-			}
-			sum += r.Int()
+	}
+	m.start()
+	m.waitRole("master")
+	var sum int64
+	for i := range clients {
+		r, err := m.do("GET", "n"+itoa(i))
+		if err != nil {
+			t.Fatal(err)
 		}
-		switch acknowledged := written.Load(); {
-		case sum < acknowledged:
-			always.Errorf("%d writes were acknowledged, %d are stored", acknowledged, sum)
-		case sum > acknowledged:
-			t.Errorf("%d writes were acknowledged, %d are stored", acknowledged, sum)
-		}
-	})
+		sum += r.Int()
+	}
+	if acknowledged := written.Load(); sum != acknowledged {
+		t.Errorf("%d writes were acknowledged, %d are stored", acknowledged, sum)
+	}
 }
 
 // partial returns a description of a partially answered pipeline, or "" if either all or none of
