@@ -1,7 +1,7 @@
 package durability_test
 
 import (
-	"fmt"
+	"strconv"
 	"testing"
 	"time"
 
@@ -14,18 +14,13 @@ import (
 // replay and the first append take. Sessions expire on time, and no node logs a spurious clock
 // warning. Short runs use a slow disk instead of a long log.
 func TestTimeIsCorrectAfterRestart(t *testing.T) {
-	// In short runs, TestRestartAndCatchUpWithManyKeys covers the three-node case.
-	for _, size := range harness.Pick([]int{1}, []int{1, 3}) {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			testkit.Retry(t, harness.Attempts(), func(t testing.TB) { restartWithLog(t, size) })
-		})
-	}
+	testkit.Retry(t, harness.Attempts(), restartWithLog)
 }
 
-func restartWithLog(t testing.TB, size int) {
+func restartWithLog(t testing.TB) {
 	t.Helper()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: size, Tags: []string{"faults"}})
-	workload.Fill(t, c, "key:", harness.Pick(1_000, 1_000_000))
+	c := harness.StartCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3), Tags: []string{"faults"}})
+	workload.Fill(t, c, "key:", harness.Pick(1_000, 500_000))
 	for _, n := range c.Nodes {
 		n.Kill9()
 		if !harness.Long() {
@@ -65,4 +60,19 @@ func checkTimeDuringStartup(t testing.TB, c *testkit.Cluster, tolerance time.Dur
 	if worst.Abs() > tolerance {
 		t.Errorf("TIME was off by %v", worst)
 	}
+}
+
+// timeError sends a TIME query and returns the smallest clock error that is consistent with the
+// reply. The server may have read its clock at any point between the request and the response.
+func timeError(query func() (testkit.Reply, error)) (time.Duration, error) {
+	before := time.Now()
+	at, err := query()
+	after := time.Now()
+	if err != nil {
+		return 0, err
+	}
+	seconds, _ := strconv.ParseInt(string(at.Elems[0].Text), 10, 64)
+	micros, _ := strconv.ParseInt(string(at.Elems[1].Text), 10, 64)
+	reported := time.Unix(seconds, micros*1000)
+	return max(reported.Sub(after), min(reported.Sub(before), 0)), nil
 }

@@ -25,9 +25,9 @@ const (
 )
 
 // startOnDisks starts a cluster in which each node has a separate file system.
-func startOnDisks(t testing.TB) (*testkit.Cluster, []*testkit.Disk) {
+func startOnDisks(t testing.TB, args ...string) (*testkit.Cluster, []*testkit.Disk) {
 	t.Helper()
-	c := testkit.NewCluster(t, testkit.ClusterOptions{})
+	c := testkit.NewCluster(t, testkit.ClusterOptions{Args: args})
 	var disks []*testkit.Disk
 	for _, n := range c.Nodes {
 		disks = append(disks, testkit.Mount(t, n.DataDir, diskSize))
@@ -94,12 +94,7 @@ func TestFullFileSystemStopsTheNode(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return
 	}
-	testkit.Retry(t, harness.Attempts(), fullFileSystem) // retry if the replica becomes master
-}
-
-func fullFileSystem(t testing.TB) {
-	t.Helper()
-	c, disks := startOnDisks(t)
+	c, disks := startOnDisks(t, "--election-timeout", harness.StableTimeout.String()) // the replica must not become master
 	m := harness.NewRetryClient(t, c)
 	// Use a replica, because a full disk on the master would block writes.
 	at := (c.WaitHealthy(harness.Timeout) + 1) % 3

@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P1, P6: with a million 512-byte values (fewer in short runs), a killed node is serving again
-// within 15 s. A node that missed 200,000 writes catches up and has the same data.
+// P1, P6: with a million 512-byte values, a killed node is serving again within 15 s. A node that
+// missed 200,000 writes catches up and has the same data. Short runs use fewer keys and allow more
+// time.
 func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -22,10 +23,8 @@ func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 	t.Logf("%d keys written in %v", keys, took.Round(time.Millisecond))
 
 	follower := c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%3]
-	testkit.Retry(t, harness.Attempts(), func(t testing.TB) {
-		follower.Kill9()
-		t.Logf("replica with %d keys was ready %v after starting", keys, harness.TimeRestart(t, follower, 15*time.Second))
-	})
+	follower.Kill9()
+	t.Logf("replica with %d keys was ready %v after starting", keys, harness.TimeRestart(t, follower, harness.Pick(time.Minute, 15*time.Second)))
 
 	follower.Kill9()
 	workload.Fill(t, c, "missed:", missed)

@@ -14,7 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	wal "github.com/hashicorp/raft-wal"
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
@@ -203,4 +205,14 @@ func editJSON(t testing.TB, path string, edit func(fields map[string]any)) {
 	if err := os.WriteFile(path, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// openLog opens the log in the data directory of a stopped node.
+func openLog(t testing.TB, dataDir string) *wal.WAL {
+	t.Helper()
+	log, err := wal.Open(filepath.Join(dataDir, "raft", "wal"), wal.WithLogger(hclog.NewNullLogger()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return log
 }

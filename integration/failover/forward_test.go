@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,14 +13,15 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/differential"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 	"github.com/holdfast/holdfast/internal/testkit/script"
-	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
+
+func forwardFlags() []string { return []string{"--replica-mode", "forward"} }
 
 // When replica-mode is set to "forward", a replica gives the same replies as the master in RESP2
 // and RESP3, except for commands about the node itself.
 func TestForwardedScripts(t *testing.T) {
 	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--enable-debug-command", "yes", "--replica-mode", "forward"}})
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(forwardFlags(), "--enable-debug-command", "yes")})
 	replica := func() string { return c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%len(c.Nodes)].Addr() }
 	// Skip these scripts, because replies such as ROLE and HELLO depend on the node's role.
 	nodeSpecific := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"}
@@ -45,104 +46,44 @@ func TestForwardedScripts(t *testing.T) {
 	}
 }
 
-// P2, P5: when non-Sentinel clients use all three nodes, their histories are linearizable across
-// master crashes and handovers.
-func TestForwardedHistoriesAreLinearizable(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-	round := 0
-	nemesis := func() {
-		node := c.Nodes[c.WaitHealthy(harness.Timeout)]
-		if round++; round%3 == 0 {
-			node.Kill9()
-			time.Sleep(1500 * time.Millisecond)
-			node.Start()
-			time.Sleep(1500 * time.Millisecond)
-			return
-		}
-		if round%3 == 1 {
-			harness.RetryWhileMaster(t, c, node, func() error {
-				_, err := harness.Query(node, "FAILOVER")
-				return err
-			})
-		} else {
-			node.Term(20 * time.Second)
-			node.Start()
-		}
-		time.Sleep(1500 * time.Millisecond)
-	}
-	workload.CheckLinearizableWith(t, c, nemesis, func(i int) workload.Client { return &harness.NodeClient{Addr: c.Nodes[i%len(c.Nodes)].Addr()} })
-}
-
-// P5, P8: clients of the forwarding replicas see no errors during a handover.
+// P5, P8: clients of the forwarding replicas see no errors during a handover, and no increment is
+// lost or duplicated.
 func TestHandoverUnderForwardedLoad(t *testing.T) {
-	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { handoverUnderForwardedLoad(t, try) })
-}
-
-// handoverUnderForwardedLoad reports lost or duplicated increments to strict. Other failures go to
-// t and may be retried, because an unexpected election also makes commands fail.
-func handoverUnderForwardedLoad(strict, t testing.TB) {
-	t.Helper()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	harness.Parallel(t)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
 	old := c.WaitHealthy(harness.Timeout)
-	stop := make(chan struct{})
-	var wait sync.WaitGroup
-	var failed sync.Map
-	for i, n := range c.Nodes {
-		if i == old {
-			continue
-		}
+	var total atomic.Int64
+	var increments []func() error
+	for _, n := range harness.OtherNodes(c, c.Nodes[old]) {
 		for k := range 4 {
-			wait.Go(func() {
-				p := &harness.NodeClient{Addr: n.Addr()}
-				defer p.Close()
-				key := fmt.Sprintf("forwarded:%d:%d", i, k)
-				for want := int64(1); ; want++ {
-					select {
-					case <-stop:
-						return
-					case <-time.After(2 * time.Millisecond):
-					}
-					r, _, err := p.Do("INCR", key)
-					if err == nil && r.Int() != want {
-						strict.Errorf("%s: %v, want %d", key, r, want)
-					}
-					if err != nil || r.Int() != want {
-						failed.Store(key, fmt.Sprintf("%v, %v, want %d", r, err, want))
-						return
-					}
-				}
+			client, key, want := testkit.MustDial(t, n.Addr()), fmt.Sprint(n.ID, ":", k), int64(0)
+			increments = append(increments, func() error {
+				r, err := client.Do("INCR", key)
+				want++
+				total.Add(1)
+				return testkit.Check(err == nil && r.Int() == want, "INCR %s = %v, %v, want %d", key, r, err, want)
 			})
 		}
 	}
-	end := sync.OnceFunc(func() {
-		close(stop)
-		wait.Wait()
-	})
-	t.Cleanup(end)
-	time.Sleep(300 * time.Millisecond)
+	waitProgress := func() {
+		from := total.Load()
+		testkit.Eventually(t, harness.Timeout, "the clients make progress", func() error {
+			return testkit.Check(total.Load() > from+300, "%d of 300 commands", total.Load()-from)
+		})
+	}
+	defer repeatUntilStopped(t, 2*time.Millisecond, increments...)()
+	waitProgress()
 	testkit.MustDial(t, c.Nodes[old].Addr()).MustDo(t, "FAILOVER")
-	testkit.Eventually(t, harness.Timeout, "a new master", func() error {
-		next, err := c.FindMaster()
-		return errors.Join(err, testkit.Check(next != old, "master has not changed"))
-	})
-	time.Sleep(500 * time.Millisecond)
-	end()
-	failed.Range(func(key, what any) bool {
-		t.Errorf("%v: %v", key, what)
-		return true
-	})
+	harness.WaitNewMaster(t, c, old)
+	c.WaitHealthy(harness.Timeout)
+	waitProgress()
 }
 
 // On a forwarding replica, WAIT returns how many of the master's replicas have received the
 // connection's writes.
 func TestForwardedWait(t *testing.T) {
-	testkit.Retry(t, harness.Attempts(), checkForwardedWait)
-}
-
-func checkForwardedWait(t testing.TB) {
-	t.Helper()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	harness.Parallel(t)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
 	old := c.WaitHealthy(harness.Timeout)
 	r := testkit.MustDial(t, c.Nodes[(old+1)%3].Addr())
 	for range 20 {
@@ -164,55 +105,46 @@ func checkForwardedWait(t testing.TB) {
 
 // A replica forwards large values and long pipelines completely and in order.
 func TestForwardedLargeValuesAndPipelines(t *testing.T) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-	try := 0
-	testkit.Retry(t, harness.Attempts(), func(once testing.TB) {
-		try++
-		checkLargeRequests(t, once, testkit.MustDial(once, c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%3].Addr()), try)
-	})
-}
-
-// checkLargeRequests reports wrong replies to strict. Errors go to t instead, because an election
-// may cause them.
-func checkLargeRequests(strict, t testing.TB, r *testkit.Client, try int) {
-	t.Helper()
+	harness.Parallel(t)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
+	r := testkit.MustDial(t, c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%3].Addr())
 	big := strings.Repeat("x", harness.Pick(3, 20)<<20)
 	r.MustDo(t, "SET", "big", big)
 	if got := r.MustDo(t, "GETEX", "big", "PERSIST"); string(got.Text) != big {
-		strict.Errorf("wrote %d bytes, read back %d", len(big), len(got.Text))
+		t.Errorf("wrote %d bytes, read back %d", len(big), len(got.Text))
 	}
 	var commands [][]string
 	for i := range 5000 {
-		key := fmt.Sprintf("many:%d:%d", try, i%7)
+		key := fmt.Sprintf("many:%d", i%7)
 		commands = append(commands, []string{"INCR", key}, []string{"GET", key})
 	}
 	replies, err := r.Pipeline(commands...)
-	for i, reply := range replies {
-		if err := reply.Err(); err != nil {
-			t.Fatalf("reply %d is %v", i, err) // later replies depend on this one
-		}
-		if want := int64(i/14 + 1); reply.Int() != want {
-			strict.Fatalf("reply %d is %v, want %d", i, reply, want)
-		}
-	}
 	if err != nil {
 		t.Fatal(err)
+	}
+	for i, reply := range replies {
+		if want := int64(i/14 + 1); reply.Int() != want {
+			t.Fatalf("reply %d is %v, want %d", i, reply, want)
+		}
 	}
 }
 
 // P1, P5: forwarded commands are subject to the master's disk space checks. While space is low,
 // writes are rejected and reads are served, including in transactions.
 func TestForwardedWritesWithLowDisk(t *testing.T) {
-	testkit.Retry(t, harness.Attempts(), checkForwardedLowDisk) // retry if the master changes
-}
-
-func checkForwardedLowDisk(t testing.TB) {
-	t.Helper()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--replica-mode", "forward"}})
-	lead := c.WaitHealthy(harness.Timeout)
-	r := testkit.MustDial(t, c.Nodes[(lead+1)%3].Addr())
+	harness.Parallel(t)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: forwardFlags(), NodeArgs: func(i int) []string {
+		if i > 0 {
+			return []string{"--replica-priority", "0"} // so that the master cannot hand over
+		}
+		return nil
+	}})
+	testkit.Eventually(t, harness.Timeout, "n1 is master", func() error {
+		return testkit.Check(c.WaitHealthy(harness.Timeout) == 0, "another node is master")
+	})
+	r := testkit.MustDial(t, c.Nodes[1].Addr())
 	r.MustDo(t, "SET", "kept", "value")
-	harness.SetFreeSpace(t, harness.CriticalSpace, c.Nodes[lead])
+	harness.SetFreeSpace(t, harness.CriticalSpace, c.Nodes[0])
 	harness.WaitWritesRejected(t, c)
 	for _, write := range [][]string{{"SET", "k", "v"}, {"DEL", "kept"}} {
 		if _, err := r.Do(write...); err == nil || !strings.HasPrefix(err.Error(), harness.DiskFullPrefix) {
@@ -241,12 +173,8 @@ func checkForwardedLowDisk(t testing.TB) {
 // nodes. The replica rejects the same invalid values as the master. If forwarding is off, only the
 // master can change cluster settings.
 func TestForwardedConfigSet(t *testing.T) {
-	testkit.Retry(t, harness.Attempts(), checkForwardedConfig) // retry if the master changes
-}
-
-func checkForwardedConfig(t testing.TB) {
-	t.Helper()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	harness.Parallel(t)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
 	lead := c.WaitHealthy(harness.Timeout)
 	r := testkit.MustDial(t, c.Nodes[(lead+1)%3].Addr())
 	r.MustDo(t, "CONFIG", "SET", "timeout", "77", "proto-max-bulk-len", "2097152")

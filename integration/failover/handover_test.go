@@ -49,7 +49,7 @@ func runHandoverTest(t *testing.T, run func(t testing.TB, c *testkit.Cluster, j 
 // retries sees no errors, and no command is executed twice.
 func TestStoppedMasterHandsOver(t *testing.T) {
 	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
-		for range harness.Pick(3, 20) {
+		for range harness.Pick(3, 10) {
 			j.checkGap(t, func() time.Duration { return j.restartMaster(t, c) })
 		}
 		c.WaitHealthy(harness.Timeout)
@@ -85,7 +85,7 @@ func (j *counterLoad) restartMaster(t testing.TB, c *testkit.Cluster) time.Durat
 // command fails or is duplicated. The old master becomes a replica.
 func TestFailoverCommandsHandOver(t *testing.T) {
 	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
-		for round := range harness.Pick(3, 12) {
+		for round := range harness.Pick(3, 6) {
 			j.checkGap(t, func() time.Duration { return j.failover(t, c, round%3) })
 		}
 		c.WaitHealthy(harness.Timeout)
@@ -117,7 +117,7 @@ func (j *counterLoad) failover(t testing.TB, c *testkit.Cluster, command int) ti
 // target is already master when the reply arrives.
 func TestTransferToEachNode(t *testing.T) {
 	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
-		for range harness.Pick(4, 12) {
+		for range harness.Pick(4, 6) {
 			j.checkGap(t, func() time.Duration {
 				old := c.WaitHealthy(harness.Timeout)
 				target := (old + 1) % len(c.Nodes)

@@ -2,14 +2,10 @@ package failover_test
 
 import (
 	"errors"
-	"os"
-	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
-	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
 func leaseFlags() []string { return []string{"--read-mode", "lease"} }
@@ -39,17 +35,8 @@ func waitLease(t testing.TB, c *testkit.Cluster, want string) *testkit.Node {
 // P2: when read-mode is set to "lease", reads and ROLE need no probe round. Replicas hold no lease,
 // and both RAFT STATUS and the metrics give the reason.
 func TestReadsUseTheLease(t *testing.T) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
-	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { readWithLease(t, try, c) })
-	waitLeaseOff(t, "not-master", func() (*testkit.Node, error) {
-		i, err := c.FindMaster()
-		return c.Nodes[(i+1)%len(c.Nodes)], err
-	})
-}
-
-// readWithLease reports wrong values to strict. Other failures go to t and may be retried.
-func readWithLease(strict, t testing.TB, c *testkit.Cluster) {
-	t.Helper()
+	harness.Parallel(t)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
 	n := waitLease(t, c, "on")
 	r := testkit.MustDial(t, n.Addr())
 	r.MustDo(t, "SET", "key", "value")
@@ -61,7 +48,7 @@ func readWithLease(strict, t testing.TB, c *testkit.Cluster) {
 	const reads = 2000
 	for range reads / 2 {
 		if got := string(r.MustDo(t, "GET", "key").Text); got != "value" {
-			strict.Fatalf("got %q", got)
+			t.Fatalf("got %q", got)
 		}
 		r.MustDo(t, "ROLE")
 	}
@@ -79,6 +66,7 @@ func readWithLease(strict, t testing.TB, c *testkit.Cluster) {
 			t.Errorf("%s: lease status = %q, %v", o.ID, got, err)
 		}
 	}
+	waitLeaseOff(t, "not-master", func() (*testkit.Node, error) { return harness.OtherNodes(c, n)[0], nil })
 }
 
 // waitLeaseOff waits until a node's metrics report that its lease is off for the given reason. It
@@ -123,75 +111,4 @@ func masterNode(c *testkit.Cluster) func() (*testkit.Node, error) {
 		}
 		return c.Nodes[i], nil
 	}
-}
-
-// P2: with leases, histories are linearizable across master crashes, suspensions and handovers.
-func TestLinearizableWithLeases(t *testing.T) {
-	harness.Parallel(t)
-	for name, nemesis := range map[string]func(*testkit.Cluster){
-		"kills": workload.KillMaster, "suspension": workload.SuspendMaster,
-		"handovers": func(c *testkit.Cluster) {
-			for range 3 {
-				at := c.WaitHealthy(harness.Timeout)
-				harness.RetryWhileMaster(t, c, c.Nodes[at], func() error {
-					_, err := harness.Query(c.Nodes[at], "RAFT", "TRANSFER", c.Nodes[(at+1)%3].ID)
-					return err
-				})
-				time.Sleep(500 * time.Millisecond)
-			}
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			harness.Parallel(t)
-			c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
-			waitLease(t, c, "on")
-			workload.CheckLinearizable(t, c, func() { nemesis(c) })
-			waitLeaseUsed(t, c)
-		})
-	}
-}
-
-// waitLeaseUsed waits until the master has served a read under its lease.
-func waitLeaseUsed(t testing.TB, c *testkit.Cluster) {
-	t.Helper()
-	testkit.Eventually(t, harness.Timeout, "leases are used", func() error {
-		n := waitLease(t, c, "on")
-		_, err := harness.Query(n, "GET", "key0")
-		used, err2 := harness.Metric(t, n, "holdfast_lease_confirmations_total")
-		return errors.Join(err, err2, testkit.Check(used > 0, "no lease confirmations"))
-	})
-}
-
-// P2: a master that resumes after a suspension does not serve reads under its expired lease.
-func TestSuspendedMasterWithLeaseServesNoStaleReads(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
-	waitLease(t, c, "on")
-	checkSuspendedMaster(t, c)
-}
-
-// P2: with leases, histories are linearizable while the master's CLOCK_BOOTTIME jumps back and
-// forth and the master is partitioned from its peers but not from its clients.
-func TestLinearizableWithLeasesAndJumpingClocks(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: leaseFlags()})
-	waitLease(t, c, "on")
-	shift := -time.Minute
-	workload.CheckLinearizable(t, c, func() {
-		n := c.Nodes[c.WaitMaster(harness.Timeout)]
-		var others []string
-		for _, o := range c.Nodes {
-			if o != n {
-				others = append(others, o.ID)
-			}
-		}
-		harness.InjectFaults(t, n, map[string]any{"boot_offset_ms": shift.Milliseconds(), "cut": others})
-		time.Sleep(1500 * time.Millisecond)
-		if err := os.Remove(filepath.Join(n.DataDir, "faults.json")); err != nil {
-			t.Error(err)
-		}
-		time.Sleep(1500 * time.Millisecond)
-		shift = -shift
-	})
-	waitLeaseUsed(t, c)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -167,7 +168,7 @@ func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
 	client.MustDo(t, "CONFIG", "SET", "replica-mode", "redis")
 
 	stop := repeatUntilStopped(t, time.Millisecond, commandFunc(dialForScripts(t, master), "INCR", "n"))
-	spinFor(t, harness.Pick(7*time.Second, 20*time.Second), func(loops string) {
+	spinFor(t, 7*time.Second, func(loops string) {
 		client.MustDo(t, "EVAL_RO", spinScript, "0", loops)
 	})
 	stop()
@@ -237,7 +238,8 @@ func TestStoppingMasterFinishesALongScript(t *testing.T) {
 // P7: an aborted script is throttled on its next call, however it is invoked, and the rest of its
 // pipeline waits with it. Other clients are not delayed. Aborts are logged and counted.
 func TestAbortedScriptIsThrottled(t *testing.T) {
-	_, nodes := scriptCluster(t, "--script-time-limit", "30")
+	harness.Parallel(t)
+	_, nodes := scriptCluster(t, "--script-time-limit", "30", "--election-timeout", harness.StableTimeout.String())
 	master := nodes[0]
 	const endless = "while true do end"
 	admin := dialForScripts(t, master)
@@ -245,6 +247,8 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 		endless+" end)")
 	sha := string(admin.MustDo(t, "SCRIPT", "LOAD", endless).Text)
 	limit, aborts := 30, 0
+	var firsts []time.Duration
+	pairs := map[string]time.Duration{} // duration of a first run and its retry
 
 	for name, commands := range map[string][][]string{
 		"EVAL":       {{"EVAL", endless, "0"}},
@@ -255,7 +259,7 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 		"read MULTI": {{"MULTI"}, {"EVAL_RO", endless, "0"}, {"EXEC"}},
 	} {
 		// abort sends the commands on a new connection and returns how long they took.
-		abort := func(t testing.TB, n *testkit.Node) time.Duration {
+		abort := func(n *testkit.Node) time.Duration {
 			t.Helper()
 			aborts++
 			start := testkit.Now()
@@ -268,14 +272,17 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 			return testkit.Now() - start
 		}
 		for _, n := range nodes[:2] {
-			// Retry, because a stall during the first run would mask the throttling.
-			testkit.Retry(t, 5, func(t testing.TB) {
-				limit ^= 1 // changing the limit resets the throttle
-				admin.MustDo(t, "CONFIG", "SET", "script-time-limit", strconv.Itoa(limit))
-				if first, second := abort(t, master), abort(t, n); second < 4*first {
-					t.Errorf("%s on %s: the first run took %v, and the retry %v", name, n.ID, first, second)
-				}
-			})
+			limit ^= 1 // changing the limit resets the throttle
+			admin.MustDo(t, "CONFIG", "SET", "script-time-limit", strconv.Itoa(limit))
+			first := abort(master)
+			firsts, pairs[name+" on "+n.ID] = append(firsts, first), first+abort(n)
+		}
+	}
+	// A throttled pair takes eleven times as long as the script. Compare it with the fastest run,
+	// which a busy machine has delayed the least.
+	for name, took := range pairs {
+		if fastest := slices.Min(firsts); took < 5*fastest {
+			t.Errorf("%s: two runs took %v, and the fastest single run %v", name, took, fastest)
 		}
 	}
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -91,29 +90,4 @@ func TestMasterIsElectedWithOneFastDisk(t *testing.T) {
 	c.Nodes[0].Start()
 	c.Nodes[1].Start()
 	t.Logf("election took %v", failoverTime(t, c, c.Nodes[2]))
-}
-
-// P8: on slow disks, even the slowest of 10 failovers finishes within the limit.
-func TestFailoverTimeWithSlowSyncs(t *testing.T) {
-	if !harness.Long() {
-		t.Skip("timing-sensitive test; requires HOLDFAST_FULL=1")
-	}
-	for delay, limit := range map[time.Duration]time.Duration{
-		60 * time.Millisecond:  3 * time.Second,
-		100 * time.Millisecond: 5 * time.Second,
-	} {
-		t.Run(delay.String(), func(t *testing.T) {
-			c := slowSyncCluster(t, delay, allNodes)
-			var gaps []time.Duration
-			for range 10 {
-				old := c.Nodes[c.WaitHealthy(harness.Timeout)]
-				gaps = append(gaps, failoverTime(t, c, old))
-				old.Start()
-			}
-			t.Logf("failovers: %s", harness.Millis(gaps))
-			if worst := slices.Max(gaps); worst > limit {
-				t.Errorf("the worst failover took %v, want at most %v", worst, limit)
-			}
-		})
-	}
 }

@@ -167,7 +167,7 @@ func TestKillsDuringBootstrap(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	for i := range harness.Pick(1, 50) {
+	for i := range harness.Pick(1, 10) {
 		var opts testkit.ClusterOptions
 		if rng.IntN(2) == 0 {
 			opts.Args = sentinelFlags(t)

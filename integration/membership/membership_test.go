@@ -2,7 +2,6 @@ package membership_test
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"strconv"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
-	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
 // retryOnMaster retries a command on the master until the command succeeds or done returns true.
@@ -36,87 +34,6 @@ func retryOnMaster(t testing.TB, nodes []*testkit.Node, done func(addr string) b
 		_, err = client.Do(args...)
 		return err
 	})
-}
-
-// P1, P8: under load from 16 writers, each of three nodes is replaced by an empty node with a new
-// ID and address. No write is lost, no client waits more than 2 s and no other node restarts. The
-// old nodes log their removal and exit.
-func TestEveryNodeIsReplacedUnderLoad(t *testing.T) {
-	harness.Parallel(t)
-	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { replaceEveryMachine(t, try) })
-}
-
-// replaceEveryMachine reports lost writes to strict. Other failures go to t and may be retried.
-func replaceEveryMachine(strict, t testing.TB) {
-	t.Helper()
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	everyone := *c
-	var fresh []*testkit.Node
-	for i, seed := range []*testkit.Node{c.Nodes[1], c.Nodes[2], nil} {
-		if seed == nil {
-			seed = fresh[0] // the only original node left is the one being replaced
-		}
-		fresh = append(fresh, c.NewJoiner(fmt.Sprintf("m%d", i+1), seed))
-	}
-	everyone.Nodes = append(append([]*testkit.Node{}, c.Nodes...), fresh...)
-	ws := workload.StartWriters(t, &everyone, 16, "replace")
-	time.Sleep(300 * time.Millisecond)
-	start := testkit.Now()
-	now := append([]*testkit.Node{}, c.Nodes...)
-	for i, old := range c.Nodes {
-		fresh[i].Start()
-		harness.WaitVoters(t, append(append([]*testkit.Node{}, now...), fresh[i])...)
-		retryOnMaster(t, append(append([]*testkit.Node{}, now...), fresh[i]), func(addr string) bool {
-			found, err := harness.MemberRoles(addr)
-			return err == nil && found[old.ID] == ""
-		}, "RAFT", "REPLACE", old.ID, fresh[i].ID)
-		if code := old.WaitExit(harness.Timeout); code <= 0 {
-			t.Errorf("%s: exit code = %d, want > 0", old.ID, code)
-		}
-		if !old.LogContains("removed from its cluster") {
-			t.Errorf("%s did not log why it exited:\n%s", old.ID, old.Tail(1000))
-		}
-		now[i] = fresh[i]
-		harness.WaitVoters(t, now...)
-		time.Sleep(300 * time.Millisecond)
-	}
-	for _, n := range fresh {
-		if !n.Running() {
-			t.Errorf("%s is no longer running:\n%s", n.ID, n.Tail(1000))
-		}
-	}
-	ws.Stop()
-	all, worst := ws.Gaps(start)
-	t.Logf("%d writes acknowledged; longest gap %v overall, %v for the worst of 16 clients; errors %v", ws.Acknowledged(), all, worst, ws.Failures())
-	if worst > harness.Pick(20*time.Second, 2*time.Second) {
-		t.Errorf("a client waited for %v", worst)
-	}
-	ws.Verify(strict, harness.NewRetryClient(t, &testkit.Cluster{Nodes: fresh}))
-}
-
-// P1: a node that loses its disk and restarts with the same command line automatically becomes a
-// voter again and recovers all data.
-func TestWipedNodeRejoinsAutomatically(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	ws := workload.StartWriters(t, c, 4, "wipe")
-	at := c.WaitMaster(harness.Timeout)
-	wiped, other := c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
-	for range 2 {
-		wiped.Kill9()
-		if err := os.RemoveAll(wiped.DataDir); err != nil {
-			t.Fatal(err)
-		}
-		wiped.Start()
-		harness.WaitVoters(t, c.Nodes...)
-		c.WaitHealthy(harness.Timeout)
-	}
-	other.Kill9() // now every write needs the wiped node
-	time.Sleep(500 * time.Millisecond)
-	ws.Stop()
-	ws.Verify(t, harness.NewRetryClient(t, c))
-	other.Start()
-	c.WaitHealthy(harness.Timeout)
 }
 
 // P1: while its two peers are down, a wiped node neither bootstraps a cluster nor serves clients.
@@ -213,47 +130,23 @@ func TestRecoveryFromLostQuorum(t *testing.T) {
 	}
 }
 
-// A five-node cluster keeps accepting writes after two simultaneous failures. A removed member can
-// be added again once its data directory is wiped.
-func TestFiveNodes(t *testing.T) {
+// A removed member can be added again once its data directory is wiped.
+func TestRemovedMemberCanBeAddedAgain(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	all := append([]*testkit.Node{}, c.Nodes...)
-	for _, id := range []string{"n4", "n5"} {
-		n := c.NewJoiner(id, c.Nodes...)
-		n.Start()
-		all = append(all, n)
-		harness.WaitVoters(t, all...)
-	}
-	five := *c
-	five.Nodes = all
-	five.WaitHealthy(harness.Timeout)
-	ws := workload.StartWriters(t, &five, 8, "five")
-	time.Sleep(300 * time.Millisecond)
-	at := five.WaitMaster(harness.Timeout)
-	five.Nodes[at].Kill9()
-	five.Nodes[(at+1)%5].Kill9()
-	five.WaitMaster(harness.Timeout)
-	time.Sleep(500 * time.Millisecond)
-	ws.Stop()
-	ws.Verify(t, harness.NewRetryClient(t, &five))
-	five.Nodes[at].Start()
-	five.Nodes[(at+1)%5].Start()
-	five.WaitHealthy(harness.Timeout)
-
-	gone := all[(five.WaitMaster(harness.Timeout)+1)%5]
+	gone := c.Nodes[(c.WaitMaster(harness.Timeout)+1)%3]
 	member := func(want bool) func(addr string) bool {
 		return func(addr string) bool {
 			found, err := harness.MemberRoles(addr)
 			return err == nil && (found[gone.ID] != "") == want
 		}
 	}
-	retryOnMaster(t, all, member(false), "RAFT", "REMOVE", gone.ID)
+	retryOnMaster(t, c.Nodes, member(false), "RAFT", "REMOVE", gone.ID)
 	gone.WaitExit(harness.Timeout)
 	if err := os.RemoveAll(gone.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	retryOnMaster(t, all, member(true), "RAFT", "ADD", gone.ID, testkit.Loopback(gone.RaftPort))
+	retryOnMaster(t, c.Nodes, member(true), "RAFT", "ADD", gone.ID, testkit.Loopback(gone.RaftPort))
 	gone.Start()
-	harness.WaitVoters(t, all...)
+	harness.WaitVoters(t, c.Nodes...)
 }

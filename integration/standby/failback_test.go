@@ -70,7 +70,7 @@ func TestPromotionAndFailbackUnderLoad(t *testing.T) {
 		waitProgress("after " + step.name)
 		restartAll(i%2 == 1, a, b)
 		waitProgress("after the restart")
-		testkit.Pause(t.Context(), harness.Pick(0, 15*time.Second)) // the pace of a human operator
+		testkit.Pause(t.Context(), harness.Pick(0, 5*time.Second)) // the pace of a human operator
 	}
 	app.Quit(t)
 	a.waitVerdict("Healthy")

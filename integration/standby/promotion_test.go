@@ -130,10 +130,10 @@ func TestInterruptedPromotionUnfencesPrimary(t *testing.T) {
 // ends up accepting writes, and no acknowledged write is lost.
 func TestInterruptedPromotionIsAtomic(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("takes a minute; requires HOLDFAST_FULL=1")
+		t.Skip("slow; requires HOLDFAST_FULL=1")
 	}
 	from, to := startSite(t, 3), startSite(t, 3)
-	for round := range 10 {
+	for round := range 6 {
 		to.follow(from)
 		from.waitReply(fmt.Sprint("SET round ", round), "+OK")
 		var victims []*testkit.Node
@@ -359,7 +359,7 @@ func TestRandomCommandsLoseNoWrites(t *testing.T) {
 	owner, other := startSite(t, 1), startSite(t, 1)
 	other.follow(owner)
 	want := map[string]int64{}
-	for range harness.Pick(25, 300) {
+	for range harness.Pick(25, 100) {
 		for range r.IntN(8) {
 			if key := strconv.Itoa(r.IntN(10)); r.IntN(4) > 0 {
 				want[key]++

@@ -1,3 +1,3 @@
 // Package workload generates load on a cluster and checks the outcome: writers that detect lost
-// writes, counters, bulk fills and linearizability histories.
+// writes, counters and bulk fills.
 package workload

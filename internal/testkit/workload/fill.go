@@ -24,7 +24,7 @@ func Fill(t testing.TB, c *testkit.Cluster, prefix string, n int) time.Duration 
 	var wait sync.WaitGroup
 	for i := range clients {
 		wait.Go(func() {
-			p := Pipeliner{Cluster: c}
+			p := pipeliner{cluster: c}
 			defer p.Close()
 			for first := 1 + i*batchSize; first <= n && failures[i] == nil; first += clients * batchSize {
 				var commands [][]string
@@ -45,20 +45,20 @@ func Fill(t testing.TB, c *testkit.Cluster, prefix string, n int) time.Duration 
 	return testkit.Now() - started
 }
 
-// Pipeliner sends pipelines to the master.
-type Pipeliner struct {
-	Cluster *testkit.Cluster
+// pipeliner sends pipelines to the master.
+type pipeliner struct {
+	cluster *testkit.Cluster
 	conn    *testkit.Client // nil when not connected
 }
 
 // Do sends commands in one pipeline. If any of them fails, the next call rediscovers the master.
-func (p *Pipeliner) Do(commands [][]string) error {
+func (p *pipeliner) Do(commands [][]string) error {
 	if p.conn == nil {
-		i, err := p.Cluster.FindMaster()
+		i, err := p.cluster.FindMaster()
 		if err != nil {
 			return err
 		}
-		if p.conn, err = testkit.Dial(p.Cluster.Nodes[i].Addr(), 30*time.Second); err != nil {
+		if p.conn, err = testkit.Dial(p.cluster.Nodes[i].Addr(), 30*time.Second); err != nil {
 			p.conn = nil
 			return err
 		}
@@ -72,7 +72,7 @@ func (p *Pipeliner) Do(commands [][]string) error {
 }
 
 // Close closes the connection, if there is one.
-func (p *Pipeliner) Close() {
+func (p *pipeliner) Close() {
 	if p.conn != nil {
 		_ = p.conn.Close()
 		p.conn = nil

@@ -33,6 +33,13 @@ type Writer struct {
 	Errors   map[string]int // number of errors by message
 }
 
+// Client is the connection that a writer sends its commands on.
+type Client interface {
+	Connect() error
+	Do(args ...string) (testkit.Reply, testkit.Outcome, error)
+	Close()
+}
+
 // StartWriters starts n writers that follow the master and write keys with the given prefix.
 func StartWriters(t testing.TB, c *testkit.Cluster, n int, prefix string) *Writers {
 	t.Helper()
