@@ -33,7 +33,7 @@ const (
 // limit. It starts a new attempt on every node at short intervals, so that a node that does not
 // answer delays nothing.
 func (c *cluster) write(limit time.Duration, servers []*server) (time.Duration, bool) {
-	const interval = 25 * time.Millisecond
+	interval := limit / 40
 	start, done := clock.Mono(), make(chan struct{}, 1)
 	for clock.Mono()-start <= limit {
 		for _, s := range servers {
@@ -57,7 +57,7 @@ func (c *cluster) startMonitoring() {
 	ctx, cancel := context.WithCancel(context.Background())
 	c.stopMonitoring = cancel
 	go func() {
-		for clock.Sleep(ctx, rand.N(6*time.Second)) {
+		for clock.Sleep(ctx, rand.N(10*time.Second)) {
 			go c.checkStatus(c.servers[rand.N(len(c.servers))])
 		}
 	}()

@@ -102,7 +102,7 @@ func (c *cluster) remove(s *server, command ...string) {
 	s.mayFail++ // a removed node exits with an error
 	c.eventually(s.ID+" to be removed", func() error {
 		err := c.admin(command...)
-		if err != nil && strings.Contains(err.Error(), "not a member") {
+		if err != nil && strings.Contains(err.Error(), s.ID+" is not a member") {
 			return nil // an earlier attempt succeeded
 		}
 		return err

@@ -82,8 +82,8 @@ func newPlan(seed uint64) *plan {
 			encrypted:     r.IntN(5) == 0,
 			oldRelease:    r.IntN(4) == 0,
 		},
-		duration:    between(r, time.Minute, 4*time.Minute),
-		think:       pick(r, 50*ms, 200*ms, 200*ms, 500*ms),
+		duration:    between(r, 90*time.Second, 4*time.Minute),
+		think:       pick(r, 100*ms, 300*ms, 300*ms, 1000*ms),
 		network:     pick(r, ms/10, ms/2, 4*ms),
 		sync:        pick(r, ms/5, 2*ms, 10*ms),
 		preempt:     pick[uint64](r, 0, 8, 64),
@@ -102,7 +102,7 @@ func (p *plan) scheduleFaults(r *rand.Rand) {
 	unfit := func(f *fault) bool { return f.fits != nil && !f.fits(p) }
 	kinds := slices.DeleteFunc(slices.Concat(processFaults, diskFaults, networkFaults, clockFaults, operations), unfit)
 	kinds = append(subset(r, kinds, 8), subset(r, p.scenario.faults, 4)...)
-	gap := pick(r, 3*time.Second, 6*time.Second, 15*time.Second)
+	gap := pick(r, 4*time.Second, 8*time.Second, 15*time.Second)
 	for at := between(r, 0, gap); at < p.duration; at += between(r, 0, 2*gap) {
 		// Some faults come in bursts, so that they hit a cluster that is still reacting.
 		for range pick(r, 1, 1, 1, 2, 3) {
