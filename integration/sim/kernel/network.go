@@ -35,13 +35,13 @@ func (k *Kernel) Link(from, to *Host) *Link {
 }
 
 // transit returns how long a write of the given size takes to arrive, or false if it is dropped.
+// The time does not depend on the size, because replies such as INFO contain real measurements.
 func (k *Kernel) transit(from, to *Host, size int) (time.Duration, bool) {
-	const perByte = 8 * time.Nanosecond // 1 Gbit/s
 	l := k.Link(from, to)
 	if from.off || to.off || l.Cuts > 0 || l.MTUFaults > 0 && size >= mss {
 		return 0, false
 	}
-	return k.Latency() + l.Delay + time.Duration(size)*perByte, true
+	return k.Latency() + l.Delay, true
 }
 
 // ResetConnections resets each of the host's connections for which pick returns true, as a firewall

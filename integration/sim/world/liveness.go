@@ -18,7 +18,6 @@ import (
 // Time limits, from P8 in docs/consistency.md unless noted otherwise.
 const (
 	failoverLimit = 2 * time.Second
-	hungDiskLimit = 5 * time.Second
 	// recoveryLimit applies when all faults have ended. It allows for restarts, and for the
 	// retransmission of packets that a partition dropped.
 	recoveryLimit = 5 * time.Second
@@ -58,9 +57,22 @@ func (c *cluster) startMonitoring() {
 	c.stopMonitoring = cancel
 	go func() {
 		for clock.Sleep(ctx, rand.N(10*time.Second)) {
+			c.checkTime()
 			go c.checkStatus(c.servers[rand.N(len(c.servers))])
 		}
 	}()
+}
+
+// checkTime checks that the master's cluster time is accurate (P4).
+func (c *cluster) checkTime() {
+	const limit = 250 * time.Millisecond
+	m := c.master()
+	if m == nil || c.plan.wrongClocks {
+		return
+	}
+	if st := m.life.node.State(); st.Writable && time.Since(time.UnixMilli(st.Time)).Abs() > limit {
+		c.Violation("P4", fmt.Sprintf("cluster time on %s is off by %v", m.ID, time.Until(time.UnixMilli(st.Time))))
+	}
 }
 
 // checkStatus checks that a node does not report a healthy cluster while a member has been silent
@@ -116,41 +128,6 @@ func (c *cluster) adoptClusterTime() error {
 		s.host.Clock.SetWall(time.UnixMilli(now))
 	}
 	return nil
-}
-
-// checkFailoverTime makes the master of a healthy cluster fail, and times the write outage.
-func (c *cluster) checkFailoverTime() {
-	m := c.master()
-	if len(c.servers) < 3 || c.readOnly > 0 || m == nil {
-		return
-	}
-	time.Sleep(rand.N(time.Second))
-	limit, others := failoverLimit, c.except(m)
-	cause, undo := []string{"crash", "power loss", "pause", "partition", "hung disk"}[rand.N(5)], m.release
-	c.Event("FAULT", "timed failover: "+cause+" of "+m.ID)
-	switch cause {
-	case "crash":
-		m.crash()
-	case "power loss":
-		m.losePower(0)
-	case "pause":
-		m.pause()
-		undo = m.resume
-	case "partition":
-		undo = cut(c.linksBetween(hostsOf(m), hostsOf(others...)))
-	case "hung disk":
-		m.disk.Hangs++
-		limit, others, undo = hungDiskLimit, c.servers, func() { m.disk.Hangs-- }
-	}
-	outage, ok := c.write(limit, others)
-	if !ok {
-		c.Violation("P8", fmt.Sprintf("no write succeeded within %v after a %s of the master", limit, cause))
-	}
-	if c.Count("check: timed failover"); limit == failoverLimit {
-		c.result.Failovers = append(c.result.Failovers, outage)
-	}
-	undo()
-	c.await("P8", "a healthy cluster after a failover", healthLimit, c.healthy)
 }
 
 func (c *cluster) checkDigests() {

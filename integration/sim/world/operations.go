@@ -71,24 +71,33 @@ func (w *world) eventually(what string, check func() error) {
 	w.await("P8", what, max(0, w.faultsEnd-clock.Mono())+afterFaults, check)
 }
 
-func wipeDisk(f *injection) {
-	f.takeDown(func(s *server) {
-		s.host.PowerOff()
-		s.crash()
-		f.must(s.disk.Wipe())
-	}, f.victim())
+func wipeDisk(f *injection) { f.takeDown((*server).wipe, f.victim()) }
+
+// wipe is like losePower, but the disk is replaced with an empty one.
+func (s *server) wipe() {
+	s.host.PowerOff()
+	s.crash()
+	s.cluster.must(s.disk.Wipe())
+	// The node finds its cluster again only if its configuration still lists another member.
+	listed := func(other *server) bool { return strings.Contains(strings.Join(s.directives, " "), other.addr(raftPort)) }
+	if !slices.ContainsFunc(s.cluster.except(s), listed) {
+		s.configureToJoin()
+	}
+}
+
+func (s *server) configureToJoin() {
+	var addrs []string
+	for _, other := range s.cluster.except(s) {
+		addrs = append(addrs, other.addr(raftPort))
+	}
+	s.directives = []string{"raft-announce " + s.addr(raftPort), "join " + strings.Join(addrs, ",")}
 }
 
 // join starts a new node that asks to join the cluster.
 func (c *cluster) join() *server {
-	var addrs []string
-	for _, s := range c.servers {
-		addrs = append(addrs, s.addr(raftPort))
-	}
-	oldRelease := slices.ContainsFunc(c.servers, func(s *server) bool { return s.oldRelease })
 	s := c.addServer()
-	s.directives = []string{"raft-announce " + s.addr(raftPort), "join " + strings.Join(addrs, ",")}
-	s.oldRelease = oldRelease
+	s.oldRelease = slices.ContainsFunc(c.servers, func(s *server) bool { return s.oldRelease })
+	s.configureToJoin()
 	s.start()
 	return s
 }
@@ -109,16 +118,6 @@ func (c *cluster) remove(s *server, command ...string) {
 	})
 	c.servers = c.except(s)
 	s.crash()
-	// Update the lists of addresses, which a node needs after it has lost its disk.
-	var addrs []string
-	for _, s := range c.servers {
-		addrs = append(addrs, s.addr(raftPort))
-	}
-	for _, s := range c.servers {
-		if strings.HasPrefix(s.directives[0], "raft-announce") {
-			s.directives[1] = "join " + strings.Join(addrs, ",")
-		}
-	}
 }
 
 // upgrade installs the new release on one node after another. APPEND behaves differently at the new

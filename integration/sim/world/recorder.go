@@ -93,6 +93,9 @@ func (h logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 // Handle formats the attributes even if there is no timeline, because that may acquire locks and so
 // affect the schedule.
 func (h logHandler) Handle(_ context.Context, r slog.Record) error {
+	if r.Level == slog.LevelDebug && !strings.HasPrefix(r.Message, "raft: ") {
+		return nil // mostly failed connection attempts
+	}
 	var details strings.Builder
 	details.WriteString(h.attrs)
 	for a := range r.Attrs {

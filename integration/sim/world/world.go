@@ -105,7 +105,7 @@ func (w *world) run() {
 	}
 	for _, c := range w.clusters {
 		c.checkRecovery()
-		c.checkFailoverTime()
+		c.runDrills()
 	}
 	stopWorkloads()
 	checkWorkloads()
