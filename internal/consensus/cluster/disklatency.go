@@ -65,6 +65,9 @@ func (d *diskLatency) voteSynced(took time.Duration) {
 func (d *diskLatency) appended(took time.Duration) {
 	d.mu.Lock()
 	d.mu.appends.add(took, d.threshold(), clock.Mono())
+	if took <= d.threshold() {
+		d.mu.votes.count = 0 // the disk has recovered, and the next vote may be days away
+	}
 	d.mu.Unlock()
 	if observe := d.host.cfg.Observe.StoreLogs; observe != nil {
 		observe(took)

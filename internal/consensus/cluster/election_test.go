@@ -3,6 +3,8 @@ package cluster
 import (
 	"testing"
 	"time"
+
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // A candidate's timeout includes the time for an election's disk syncs and doubles after each
@@ -24,6 +26,18 @@ func TestVoteTimeoutBacksOff(t *testing.T) {
 		if got := voteTimeout(250*ms, tc.sync, tc.failed); got != tc.want {
 			t.Errorf("sync %v, %d failed: got %v, want %v", tc.sync, tc.failed, got, tc.want)
 		}
+	}
+}
+
+// Status must not keep reporting the slow syncs of the last election after the disk has recovered.
+func TestFastAppendClearsSlowVotes(t *testing.T) {
+	d := diskLatency{host: &host{cfg: Config{ElectionTimeout: time.Second}}}
+	d.mu.votes = slowRun{count: slowVoteRun, last: time.Second, at: clock.Mono()}
+	if d.appended(time.Second); d.slowSync() == 0 {
+		t.Error("a slow append cleared the slow votes")
+	}
+	if d.appended(time.Millisecond); d.slowSync() != 0 {
+		t.Error("the disk still counts as slow after a fast append")
 	}
 }
 
