@@ -66,7 +66,7 @@ func (w *world) newCluster(name string, directives ...string) *cluster {
 	c := &cluster{world: w, name: name, subnet: byte(len(w.clusters)), extra: directives}
 	c.target = verify.Target{
 		Nodes: c.nodes, MasterName: "mymaster", Password: password, ElectionTimeout: electionTimeout,
-		LocalReads: w.plan.readMode == "local", Forwarding: w.plan.replicaMode == "forward", WrongClocks: w.plan.wrongClocks, StaleExpiry: true,
+		LocalReads: w.plan.readMode == "local", Forwarding: w.plan.replicaMode == "forward", WrongClocks: w.plan.wrongClocks,
 	}
 	if w.plan.encrypted {
 		key := filepath.Join(w.dir, name+".key")

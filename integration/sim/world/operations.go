@@ -79,7 +79,9 @@ func (s *server) wipe() {
 	s.crash()
 	s.cluster.must(s.disk.Wipe())
 	// The node finds its cluster again only if its configuration still lists another member.
-	listed := func(other *server) bool { return strings.Contains(strings.Join(s.directives, " "), other.addr(raftPort)) }
+	listed := func(other *server) bool {
+		return strings.Contains(strings.Join(s.directives, " "), other.addr(raftPort))
+	}
 	if !slices.ContainsFunc(s.cluster.except(s), listed) {
 		s.configureToJoin()
 	}

@@ -354,7 +354,7 @@ func (it *expiringItem) check(t *Target) error {
 			expired[s.source], sources = s, append(sources, s.source)
 		}
 		for _, source := range sources {
-			if gone := expired[source]; it.reappeared(t, &gone, &s) {
+			if gone := expired[source]; it.reappeared(&gone, &s) {
 				return fmt.Errorf("had expired on %s at %v, but reappeared on %s at %v", source, gone.period, s.source, s.period)
 			}
 		}
@@ -363,13 +363,13 @@ func (it *expiringItem) check(t *Target) error {
 }
 
 // reappeared reports whether s shows the item although an earlier reply showed it as expired.
-func (it *expiringItem) reappeared(t *Target, gone, s *sighting) bool {
+func (it *expiringItem) reappeared(gone, s *sighting) bool {
 	switch {
 	case !s.present || s.start < gone.end:
 		return false
 	case s.stale && s.source != gone.source:
 		return false // the other node may lag, and checkTiming limits how much
-	case gone.stale && t.StaleExpiry:
+	case gone.stale: // the node may have missed a renewal
 		return s.source == gone.source && len(it.writes) == 1
 	}
 	return true

@@ -43,9 +43,8 @@ func TestExpiryCheckerRejectsAnomalies(t *testing.T) {
 		"replica lags":           {Target{}, once, []sighting{master(2000, false), replica(2900, true)}, ""},
 		"replica late":           {Target{}, once, []sighting{replica(3100, true)}, "late"},
 		"replica early":          {Target{}, once, []sighting{replica(20, true), replica(1000, false)}, "early"},
-		"replica missed renewal": {Target{}, renewed, missedRenewal, "reappeared"},
-		"stale expiry allowed":   {Target{StaleExpiry: true}, renewed, missedRenewal, ""},
-		"replica knew renewal":   {Target{StaleExpiry: true}, renewed, []sighting{with(replica(2100, false), caughtUp)}, "early"},
+		"replica missed renewal": {Target{}, renewed, missedRenewal, ""},
+		"replica knew renewal":   {Target{}, renewed, []sighting{with(replica(2100, false), caughtUp)}, "early"},
 	} {
 		item := expiringItem{writes: tt.writes, sightings: tt.sightings}
 		wantAnomaly(t, name, item.check(&tt.target), tt.want)

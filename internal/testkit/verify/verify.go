@@ -34,9 +34,6 @@ type Target struct {
 	// WrongClocks is set if clock faults may make cluster time inaccurate. Keys must then still
 	// stay expired, but need not expire on time.
 	WrongClocks bool
-	// StaleExpiry exempts stale reads from "never reappears" in P4: a node may then show a key as
-	// expired although the master has renewed it, or still can.
-	StaleExpiry bool
 	// Slack is added to every time limit. It is 0 in the simulator, where computing takes no time.
 	Slack time.Duration
 }
