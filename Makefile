@@ -40,6 +40,8 @@ FUZZTIME ?= 10s
 FULLFUZZ ?= 20000x
 GUIDED ?= -fuzz .
 DURATION ?= 10m
+SEEDS ?= 100
+MUTANTS ?= integration/sim/mutants/*.patch
 REF ?= HEAD
 OFFSET ?= 0
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
@@ -148,6 +150,13 @@ fuzz: ## run each fuzz target for FUZZTIME= (10s); an empty GUIDED= skips the in
 integration: deps ## run the integration tests; AREA=failover selects one package
 	$(WITH_BINARY) $(INTEGRATION) -timeout 30m -v $(addprefix ./integration/,$(AREA))
 
+sim: ## simulate SEEDS= (100) random seeds, or replay SEED= (OMIT= steps, PATCH= the product first)
+	$(GO) run ./integration/sim $(addprefix --seed=,$(SEED)) $(addprefix --omit=,$(OMIT)) $(addprefix --patch=,$(PATCH)) \
+		$(addprefix --first=,$(FIRST)) --seeds=$(SEEDS)
+
+mutants: ## check that the simulator catches each deliberate bug (MUTANTS= selects patch files)
+	$(GO) run ./integration/sim --mutants --seeds=1000 $(MUTANTS)
+
 chaos: deps ## repeat the long failover tests for DURATION= (10m)
 	@$(WITH_BINARY) end=$$(( $$(date +%s) + $$(deploy/seconds.sh $(DURATION)) )); \
 	while [ $$(date +%s) -lt $$end ]; do \
@@ -211,4 +220,4 @@ clean: ## remove build artifacts, keeping the data in run/
 	rm -rf bin dist cover.out cover.html
 
 .PHONY: help build build-faults up down status docker docker-packed dist release ci test test-full deps check unit race model portable cover fuzz \
-	integration chaos bench bench-compare profile fmt fmt-check vet lint arch docs docs-check tidy-check vuln hooks clean
+	integration sim mutants chaos bench bench-compare profile fmt fmt-check vet lint arch docs docs-check tidy-check vuln hooks clean
