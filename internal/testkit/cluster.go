@@ -19,8 +19,8 @@ const MasterName = "mymaster"
 // bootstrapTimeout is how long the first election may take on a busy machine.
 const bootstrapTimeout = 30 * time.Second
 
-// maxNodes is the number of nodes that fit in a port block, including one created by NewNode.
-const maxNodes = 4
+// nodesPerBlock is the number of nodes that fit in a port block.
+const nodesPerBlock = 4
 
 // ClusterOptions configures a Cluster. The zero value describes three nodes on 127.0.0.1.
 type ClusterOptions struct {
@@ -49,7 +49,7 @@ type Cluster struct {
 
 	tb     testing.TB
 	secret string
-	first  int // first port of the cluster's port block
+	blocks []int // first port of each of the cluster's port blocks
 	opts   ClusterOptions
 }
 
@@ -93,7 +93,10 @@ func NewCluster(tb testing.TB, opts ClusterOptions) *Cluster {
 	if opts.Host == "" {
 		opts.Host = "127.0.0.1"
 	}
-	c := &Cluster{tb: tb, secret: "integration-" + strconv.Itoa(os.Getpid()), first: Ports(tb), opts: opts}
+	c := &Cluster{tb: tb, secret: "integration-" + strconv.Itoa(os.Getpid()), opts: opts}
+	for len(c.blocks)*nodesPerBlock < opts.Size {
+		c.blocks = append(c.blocks, Ports(tb))
+	}
 	for i := range opts.Size {
 		var flags []string
 		if opts.NodeArgs != nil {
@@ -108,7 +111,7 @@ func NewCluster(tb testing.TB, opts ClusterOptions) *Cluster {
 // own ID, ports and data directory. The given flags override the cluster's flags.
 func (c *Cluster) NewNode(flags ...string) *Node {
 	c.tb.Helper()
-	return c.newNode(maxNodes-1, flags)
+	return c.newNode(len(c.blocks)*nodesPerBlock-1, flags)
 }
 
 // NewJoiner prepares a node with the given ID that joins the cluster through the given nodes. The
@@ -128,8 +131,8 @@ func (c *Cluster) NewJoiner(id string, through ...*Node) *Node {
 func (c *Cluster) newNode(i int, flags []string) *Node {
 	n := &Node{
 		ID: fmt.Sprintf("n%d", i+1), host: c.host(i),
-		Port: c.first + i, SentinelPort: c.first + maxNodes + i,
-		RaftPort: c.first + 2*maxNodes + i, MetricsPort: c.first + 3*maxNodes + i,
+		Port: c.port(i), SentinelPort: c.port(i) + nodesPerBlock,
+		RaftPort: c.port(i) + 2*nodesPerBlock, MetricsPort: c.port(i) + 3*nodesPerBlock,
 	}
 	flags = append(slices.Clone(c.opts.Args), flags...)
 	if c.opts.Size > 1 {
@@ -138,7 +141,7 @@ func (c *Cluster) newNode(i int, flags []string) *Node {
 	switch {
 	case c.opts.Size == 1, c.opts.JoinByReplicaof && i == 0:
 	case c.opts.JoinByReplicaof:
-		flags = append([]string{"--replicaof", c.host(0) + " " + strconv.Itoa(c.first)}, flags...)
+		flags = append([]string{"--replicaof", c.host(0) + " " + strconv.Itoa(c.port(0))}, flags...)
 	default:
 		flags = append([]string{"--peers", c.peers()}, flags...)
 	}
@@ -153,6 +156,9 @@ func (c *Cluster) newNode(i int, flags []string) *Node {
 	c.prepare(n, flags...)
 	return n
 }
+
+// port returns the data port of node i.
+func (c *Cluster) port(i int) int { return c.blocks[i/nodesPerBlock] + i%nodesPerBlock }
 
 // host returns the host name or IP address of node i.
 func (c *Cluster) host(i int) string {
@@ -190,7 +196,7 @@ func (c *Cluster) prepare(n *Node, flags ...string) {
 func (c *Cluster) peers() string {
 	list := make([]string, c.opts.Size)
 	for i := range list {
-		list[i] = fmt.Sprintf("n%d=%s", i+1, hostPort(c.host(i), c.first+2*maxNodes+i))
+		list[i] = fmt.Sprintf("n%d=%s", i+1, hostPort(c.host(i), c.port(i)+2*nodesPerBlock))
 	}
 	return strings.Join(list, ",")
 }
