@@ -3,10 +3,12 @@ package testkit
 import (
 	"context"
 	"errors"
+	"flag"
 	"os"
 	"os/exec"
 	"runtime"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 )
@@ -29,8 +31,9 @@ const sandboxMargin = 5 * time.Second
 //	}
 //
 // The sandboxed processes die with this process, and the namespaces with them. If namespaces are
-// unavailable, Sandbox skips the test, or fails it if HOLDFAST_FULL is set. It must be the first
-// call in a top-level test.
+// unavailable, Sandbox skips the test, or fails it if HOLDFAST_FULL is set. It must be called from
+// a top-level test, before the test starts anything. The child inherits the flags that the test
+// package defines.
 func Sandbox(t *testing.T) bool {
 	t.Helper()
 	if runtime.GOOS != "linux" {
@@ -46,7 +49,7 @@ func Sandbox(t *testing.T) bool {
 	if end, ok := t.Deadline(); ok {
 		limit = (time.Until(end) - sandboxMargin).String()
 	}
-	if err := withNamespaces(exec.CommandContext(ctx, "true")).Run(); err != nil {
+	if err := CheckNamespaces(ctx); err != nil {
 		t.Logf("cannot create namespaces (a container needs CAP_SYS_ADMIN and CAP_NET_ADMIN): %v", err)
 		if os.Getenv("HOLDFAST_FULL") != "" {
 			t.FailNow()
@@ -57,8 +60,13 @@ func Sandbox(t *testing.T) bool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	//nolint:gosec // re-executes the test binary
-	cmd := withNamespaces(exec.CommandContext(ctx, self, "-test.run", "^"+t.Name()+"$", "-test.count", "1", "-test.v", "-test.timeout", limit))
+	args := []string{"-test.run", "^" + t.Name() + "$", "-test.count", "1", "-test.v", "-test.timeout", limit}
+	flag.Visit(func(f *flag.Flag) {
+		if !strings.HasPrefix(f.Name, "test.") {
+			args = append(args, "-"+f.Name+"="+f.Value.String())
+		}
+	})
+	cmd := withNamespaces(exec.CommandContext(ctx, self, args...)) //nolint:gosec // re-executes the test binary
 	cmd.Env = append(os.Environ(), sandboxEnv+"=1", sandboxBinDirEnv+"="+builtDir(t), "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
 	out, err := cmd.CombinedOutput()
 	t.Logf("inside:\n%s", out)
@@ -66,6 +74,14 @@ func Sandbox(t *testing.T) bool {
 		t.Errorf("sandboxed test failed: %v", err)
 	}
 	return false
+}
+
+// CheckNamespaces returns an error if this process cannot create the namespaces of a Sandbox.
+func CheckNamespaces(ctx context.Context) error {
+	if runtime.GOOS != "linux" {
+		return errors.ErrUnsupported
+	}
+	return withNamespaces(exec.CommandContext(ctx, "true")).Run()
 }
 
 // needSandbox fails the test unless it is running in a Sandbox. This keeps callers from modifying
