@@ -25,7 +25,7 @@ DOCUMENTED = $$(grep -rl --include='*_test.go' --exclude-dir=node_modules 'flag.
 
 # Integration test areas, each a package below integration/. AREA= selects some of them; "." is the
 # README walkthrough.
-AREA ?= . compat failover durability membership migration standby security operations
+AREA ?= . compat failover chaos durability membership migration standby security operations
 # Prefix for a recipe line: builds the binary once for all integration packages, unless
 # HOLDFAST_BIN already names one.
 WITH_BINARY = if [ -z "$${HOLDFAST_BIN:-}" ]; then \
@@ -157,11 +157,8 @@ sim: ## simulate SEEDS= (100) random seeds, or replay SEED= (OMIT= steps, PATCH=
 mutants: ## check that the simulator catches each deliberate bug (MUTANTS= selects patch files)
 	$(GO) run ./integration/sim --mutants --seeds=1000 $(MUTANTS)
 
-chaos: deps ## repeat the long failover tests for DURATION= (10m)
-	@$(WITH_BINARY) end=$$(( $$(date +%s) + $$(deploy/seconds.sh $(DURATION)) )); \
-	while [ $$(date +%s) -lt $$end ]; do \
-		HOLDFAST_FULL=1 $(INTEGRATION) -timeout 2h -v ./integration/failover; \
-	done
+chaos: deps ## run real processes under random faults for DURATION= (10m); SEED= repeats a fault schedule
+	$(WITH_BINARY) $(GO) test -count=1 -timeout 0 -v -run RandomFaults ./integration/chaos -args -duration $(DURATION) -seed $(or $(SEED),0)
 
 ##@ Performance
 
