@@ -32,6 +32,7 @@ type DiskStats struct {
 	Low     bool
 	Reserve bool // the reserve file exists
 	// SlowSync is the last sync's duration if the last few syncs were all slow, and 0 otherwise.
+	// If an append is hung, it is the age of that append.
 	SlowSync time.Duration
 }
 
@@ -59,6 +60,9 @@ func (n *Node) Stats() Stats {
 	s.Log = LogStats{n.store.Logs.Stats(), n.store.Logs.LatencyP999()}
 	free, reserved := n.space.Free()
 	s.Disk = DiskStats{free, n.space.Level() >= datadir.SpaceLow, reserved, n.election.disk.slowSync()}
+	if n.store.Logs.Stalled(stallLimit) {
+		s.Disk.SlowSync = s.Log.Outstanding
+	}
 	s.Rounds = n.confirm.statistics()
 	s.Lease = n.lease.statistics()
 	s.Lease.Withheld = n.promise.withheld.Load()

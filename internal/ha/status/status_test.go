@@ -86,6 +86,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 			},
 			status.NoService, "NO MASTER for 6 s. Slow disk: fsync is taking 500 ms on n1 and 480 ms on n3. Use a faster disk, ",
 		},
+		{"a hung disk", 1, func(c *status.Cluster) { c.Nodes[0].Health.SlowSync = 8000 }, status.NoService, "WRITES BLOCKED: the disk on n1 "},
 		{"a slow disk", 3, func(c *status.Cluster) { c.Nodes[1].Health.SlowSync = 100 }, status.Degraded, "Slow disk: fsync is taking 100 ms on n2. "},
 		{"large packets are lost", 3, func(c *status.Cluster) { c.Nodes[2].Health.Blocked = true }, status.NoService, "WRITES STALLED: "},
 		{

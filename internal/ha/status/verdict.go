@@ -32,6 +32,7 @@ const (
 	day    = int64(24 * 60 * 60)
 
 	longElection    = 10 * second // an election that takes longer needs attention
+	hungDisk        = 2 * second  // a sync that takes longer counts as hung
 	maxClockSkew    = second      // nodes log a warning at the same threshold
 	certWarnSeconds = 14 * day    // seconds before expiry to start warning
 )
@@ -48,6 +49,7 @@ var checks = []struct {
 	{NoService, "certificate-expired", ifCertExpired(noQuorum)},
 	{NoService, "quorum-lost", noQuorum},
 	{NoService, "slow-disk", slowElection},
+	{NoService, "slow-disk", masterDiskHung},
 	{NoService, "no-master", noMaster},
 	{NoService, "mtu-mismatch", writesStalled},
 	{NoService, peerSection, fenced},
@@ -363,6 +365,14 @@ func slowDisk(c *Cluster) string {
 		return ""
 	}
 	return "Slow disk: fsync is taking " + joinNames(parts, "and") + ". Use a faster disk, or raise election-timeout to four times the fsync latency."
+}
+
+// masterDiskHung applies to a master that cannot step down because it is the only voter.
+func masterDiskHung(c *Cluster) string {
+	if len(c.nodeIDs(func(n *Node) bool { return n.ID == c.Master && n.Health.SlowSync >= hungDisk })) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("WRITES BLOCKED: the disk on %s is not responding. Check the kernel log.", c.Master)
 }
 
 // slowElection reports slow disks as the likely reason that there is no master.
