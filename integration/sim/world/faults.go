@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/integration/sim/kernel"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // A fault is something that happens to a cluster. Faults overlap, so each undoes exactly its own
@@ -173,6 +174,9 @@ var diskFaults = []*fault{
 	{name: "hung disk", inject: func(f *injection) {
 		s := f.victim()
 		f.begin("%s", s.ID)
+		if s.disk.Hangs == 0 {
+			s.hungSince = clock.Mono()
+		}
 		adjust(f, 1, &s.disk.Hangs)
 	}},
 	{name: "failing disk", inject: func(f *injection) {
@@ -303,7 +307,7 @@ func (f *injection) misclock(apply func(c *kernel.Clock) string) {
 	case f.plan.wrongClocks:
 		servers = subset(f.rand, f.servers, len(f.servers))
 		f.duration *= 5 // cluster time follows a step only after a minute
-	case len(f.servers) < 3 || f.changing:
+	case len(f.servers) < 3 || f.changing || f.needsWallClocks():
 		return
 	}
 	f.wrongTime = true
@@ -311,11 +315,27 @@ func (f *injection) misclock(apply func(c *kernel.Clock) string) {
 		f.begin("%s %s", s.ID, apply(s.host.Clock))
 	}
 	f.hold()
-	for _, s := range servers {
+	f.correctClocks()
+	f.wrongTime = false
+}
+
+func (c *cluster) correctClocks() {
+	for _, s := range c.servers {
 		s.host.Clock.SetRate(1)
 		s.host.Clock.SetWall(time.Now())
 	}
-	f.wrongTime = false
+}
+
+// needsWallClocks reports whether a majority has restarted and has yet to learn the cluster time.
+// It may then be recovered from only two wall clocks, so P4 requires both to be correct.
+func (c *cluster) needsWallClocks() bool {
+	known := 0
+	for _, s := range c.servers {
+		if s.life != nil && s.life.node != nil && s.life.node.State().Time != 0 {
+			known++
+		}
+	}
+	return known <= len(c.servers)/2
 }
 
 var clockFaults = []*fault{

@@ -75,28 +75,29 @@ func (c *cluster) checkTime() {
 	}
 }
 
-// checkStatus checks that a node does not report a healthy cluster while a member has been silent
-// for some time, or while writes have been failing for some time.
+// checkStatus checks that a node does not report a healthy cluster if a member or its disk has
+// been unresponsive for some time, or if writes have been failing for some time.
 func (c *cluster) checkStatus(s *server) {
-	_, writable := c.write(detectionLimit, c.servers)
-	asked := clock.Mono()
-	silent := slices.DeleteFunc(slices.Clone(c.servers), func(s *server) bool { return !s.silent() || asked-s.silentSince < detectionLimit })
+	start := clock.Mono()
+	_, writable := c.write(detectionLimit, c.servers) // also makes the nodes use their disks
+	time.Sleep(start + detectionLimit - clock.Mono())
 	st, err := s.status()
 	if err != nil || st.Verdict.Level != status.Healthy {
 		c.Count("check: status was not healthy")
 		return
 	}
 	c.Count("check: status was healthy")
-	for _, down := range silent {
-		if down.silent() && down.silentSince < asked && slices.ContainsFunc(st.Nodes, func(n status.Node) bool { return n.ID == down.ID }) {
-			c.Violation("status", fmt.Sprintf("%s reports %q, but %s has been silent for %v", s.ID, st.Verdict.Advice, down.ID, asked-down.silentSince))
+	for _, m := range c.servers {
+		failed := m.silent() && m.silentSince < start || m.disk.Hangs > 0 && m.hungSince < start
+		if failed && slices.ContainsFunc(st.Nodes, func(n status.Node) bool { return n.ID == m.ID }) {
+			c.Violation("status", fmt.Sprintf("%s reports %q, but %s or its disk has not responded since before %v", s.ID, st.Verdict.Advice, m.ID, start))
 		}
 	}
 	if writable || c.readOnly > 0 {
 		return
 	}
 	if _, writable = c.write(failoverLimit, c.servers); !writable && c.readOnly == 0 {
-		c.Violation("status", fmt.Sprintf("%s reported %q at %v, in the middle of a write outage", s.ID, st.Verdict.Advice, asked))
+		c.Violation("status", fmt.Sprintf("%s reported %q in the middle of a write outage that began before %v", s.ID, st.Verdict.Advice, start))
 	}
 }
 

@@ -46,6 +46,7 @@ type server struct {
 	mayFail int
 	// silentSince is when the node last stopped running or was paused.
 	silentSince time.Duration
+	hungSince   time.Duration // when the disk last began to hang
 }
 
 // life is one execution of the node's process.
@@ -84,6 +85,9 @@ func (s *server) logger() *slog.Logger {
 func (s *server) start() {
 	if s.life != nil || s.holds > 0 {
 		return
+	}
+	if c := s.cluster; c.wrongTime && !c.plan.wrongClocks && c.needsWallClocks() {
+		c.correctClocks()
 	}
 	l, exited := &life{terminate: make(chan struct{})}, make(chan error, 1)
 	s.life = l
