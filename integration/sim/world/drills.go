@@ -38,7 +38,7 @@ var drills = []drill{
 		c.timeFailover(m)
 	}},
 	{"master's disk hangs", func(c *cluster, m *server) {
-		m.disk.Hangs, m.hungSince = 1, clock.Mono()
+		m.disk.Hangs++
 		c.mustWrite(5*time.Second, c.servers)
 		m.disk.Hangs--
 	}},

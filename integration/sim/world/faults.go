@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/integration/sim/kernel"
-	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // A fault is something that happens to a cluster. Faults overlap, so each undoes exactly its own
@@ -174,9 +173,6 @@ var diskFaults = []*fault{
 	{name: "hung disk", inject: func(f *injection) {
 		s := f.victim()
 		f.begin("%s", s.ID)
-		if s.disk.Hangs == 0 {
-			s.hungSince = clock.Mono()
-		}
 		adjust(f, 1, &s.disk.Hangs)
 	}},
 	{name: "failing disk", inject: func(f *injection) {

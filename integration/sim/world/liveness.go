@@ -88,7 +88,7 @@ func (c *cluster) checkStatus(s *server) {
 	}
 	c.Count("check: status was healthy")
 	for _, m := range c.servers {
-		failed := m.silent() && m.silentSince < start || m.disk.Hangs > 0 && m.hungSince < start
+		failed := m.silent() && m.silentSince < start || m.disk.Blocked() > clock.Mono()-start
 		if failed && slices.ContainsFunc(st.Nodes, func(n status.Node) bool { return n.ID == m.ID }) {
 			c.Violation("status", fmt.Sprintf("%s reports %q, but %s or its disk has not responded since before %v", s.ID, st.Verdict.Advice, m.ID, start))
 		}

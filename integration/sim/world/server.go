@@ -46,7 +46,6 @@ type server struct {
 	mayFail int
 	// silentSince is when the node last stopped running or was paused.
 	silentSince time.Duration
-	hungSince   time.Duration // when the disk last began to hang
 }
 
 // life is one execution of the node's process.

@@ -70,15 +70,6 @@ func Quantile[T cmp.Ordered](values []T, q float64) T {
 	return sorted[min(int(q*float64(len(sorted))), len(sorted)-1)]
 }
 
-// Millis formats durations in whole milliseconds.
-func Millis(list []time.Duration) string {
-	out := make([]int64, len(list))
-	for i, d := range list {
-		out[i] = d.Milliseconds()
-	}
-	return fmt.Sprint(out, " ms")
-}
-
 // Attempts returns the number of attempts for a test that can fail because of a busy machine or an
 // unexpected election. In full test runs, each test runs alone and gets a single attempt.
 func Attempts() int { return Pick(3, 1) }
