@@ -40,6 +40,7 @@ type cluster struct {
 	// readOnly is positive while the cluster may reject writes although it is healthy.
 	readOnly int
 
+	elections      elections
 	stopMonitoring func()
 }
 
@@ -63,7 +64,7 @@ func (w *world) startCluster(name string, directives ...string) *cluster {
 
 // newCluster returns a cluster without servers.
 func (w *world) newCluster(name string, directives ...string) *cluster {
-	c := &cluster{world: w, name: name, subnet: byte(len(w.clusters)), extra: directives}
+	c := &cluster{world: w, name: name, subnet: byte(len(w.clusters)), extra: directives, elections: newElections()}
 	c.target = verify.Target{
 		Nodes: c.nodes, MasterName: "mymaster", Password: password, ElectionTimeout: electionTimeout,
 		LocalReads: w.plan.readMode == "local", Forwarding: w.plan.replicaMode == "forward", WrongClocks: w.plan.wrongClocks,

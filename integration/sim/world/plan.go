@@ -102,6 +102,9 @@ func (p *plan) scheduleFaults(r *rand.Rand) {
 	unfit := func(f *fault) bool { return f.fits != nil && !f.fits(p) }
 	kinds := slices.DeleteFunc(slices.Concat(processFaults, diskFaults, networkFaults, clockFaults, operations), unfit)
 	kinds = append(subset(r, kinds, 8), subset(r, p.scenario.faults, 4)...)
+	if r.IntN(2) == 0 {
+		kinds = append(kinds, subset(r, slices.DeleteFunc(slices.Clone(compoundFaults), unfit), 3)...)
+	}
 	gap := pick(r, 4*time.Second, 8*time.Second, 15*time.Second)
 	for at := between(r, 0, gap); at < p.duration; at += between(r, 0, 2*gap) {
 		// Some faults come in bursts, so that they hit a cluster that is still reacting.

@@ -76,8 +76,9 @@ var rarePaths = map[string]string{
 // logHandler copies a node's log to the timeline.
 type logHandler struct {
 	*recorder
-	node  string
-	attrs string
+	node    string
+	attrs   string
+	observe func(r *slog.Record) // may be nil
 }
 
 func (logHandler) Enabled(context.Context, slog.Level) bool { return true }
@@ -104,6 +105,9 @@ func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 	h.record(h.node, r.Level.String()+" "+r.Message, details.String())
 	if path, ok := rarePaths[r.Message]; ok {
 		h.Count("path: " + path)
+	}
+	if h.observe != nil {
+		h.observe(&r)
 	}
 	return nil
 }

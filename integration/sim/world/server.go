@@ -77,7 +77,7 @@ func (s *server) config(extra ...string) *config.Config {
 }
 
 func (s *server) logger() *slog.Logger {
-	return slog.New(logHandler{recorder: s.cluster.recorder, node: s.ID})
+	return slog.New(logHandler{recorder: s.cluster.recorder, node: s.ID, observe: s.observe})
 }
 
 // start starts the node, unless it is running or held down.

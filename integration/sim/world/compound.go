@@ -1,0 +1,178 @@
+//go:build linux
+
+package world
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// compoundFaults are sequences of faults that aim at states which independent faults rarely reach.
+var compoundFaults = []*fault{
+	{name: "quorum shift", inject: func(f *injection) { f.shiftQuorum(f.victim(), f.losePower) }},
+	{name: "quorum shift with a wiped disk", fits: replicated, inject: exclusive(func(f *injection) {
+		f.shiftQuorum(f.victim(), (*server).wipe)
+	})},
+	{name: "quorum shift after a crash", inject: shiftQuorumAfterCrash},
+	{name: "election interrupted", fits: replicated, inject: interruptElection},
+	{name: "master paused until deposed", fits: replicated, inject: deposeMaster},
+	{name: "replica left behind", fits: replicated, inject: leaveBehind},
+}
+
+// shiftQuorum lets a bare majority commit writes, and then replaces it with another majority that
+// shares only the pivot with it. The pivot has a slow disk and is stopped right after an
+// acknowledgment, so the write survives only if the pivot had really stored it (P1).
+func (f *injection) shiftQuorum(pivot *server, stop func(s *server)) {
+	const slow = 50 * time.Millisecond
+	others, key := f.except(pivot), fmt.Sprint("shift:", f.rand.Uint64())
+	f.rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	before, after := others[:len(others)/2], others[len(others)/2:]
+	f.begin("from [%s] to [%s] through %s", names(before), names(after), pivot.ID)
+	heal := cut(f.linksBetween(hostsOf(after...), append(hostsOf(before...), pivot.host)))
+	time.Sleep(between(f.rand, time.Second, 3*time.Second))
+	pivot.disk.Delay += slow
+	acknowledged := f.admin("INCR", key) == nil
+	for _, s := range before {
+		f.losePower(s)
+	}
+	stop(pivot)
+	pivot.disk.Delay -= slow
+	heal()
+	pivot.release()
+	time.Sleep(failoverLimit)
+	if m := f.master(); m != nil && acknowledged {
+		if reply, err := m.query("INCR", key); err == nil && reply.Int() != 2 {
+			f.Violation("P1", fmt.Sprintf("two increments of %s were acknowledged, but %s returned %v", key, m.ID, reply))
+		}
+	}
+	f.hold()
+	for _, s := range before {
+		s.release()
+	}
+}
+
+// shiftQuorumAfterCrash picks a pivot that has just restarted with unsynced files in its cache. The
+// load before the crash makes it create log segments.
+func shiftQuorumAfterCrash(f *injection) {
+	writes := 16
+	go func() {
+		for writes > 0 && f.fill(f.plan.segmentBytes/4) {
+			writes--
+		}
+	}()
+	s := f.duringSync()
+	if writes = 0; s != nil {
+		s.crash()
+		s.release()
+		f.shiftQuorum(s, f.losePower)
+	}
+}
+
+// fill makes the log grow by the given size without growing the dataset. It reports whether the
+// write was acknowledged.
+func (c *cluster) fill(size int) bool {
+	m := c.master()
+	if m == nil {
+		return false
+	}
+	_, err := m.query("SET", "absent", strings.Repeat("x", size), "XX")
+	return err == nil
+}
+
+// interruptElection crashes the master, isolates its successor at the moment of victory, and
+// restarts the voters, which must then remember their votes.
+func interruptElection(f *injection) {
+	m := f.master()
+	if m == nil {
+		return
+	}
+	m.crash()
+	winner := f.elections.next(failoverLimit)
+	m.release()
+	if winner == nil {
+		return
+	}
+	f.begin("%s has won", winner.ID)
+	voters := f.except(winner)
+	for _, s := range voters {
+		f.losePower(s)
+		s.release()
+	}
+	f.sever(f.linksBetween(hostsOf(winner), hostsOf(voters...)))
+}
+
+// deposeMaster pauses the master while a write is in flight. Once a successor has acknowledged
+// another write, it lets the old master resume with reads of that key waiting in its sockets (P2).
+// The workloads rarely send such a read, because their clients still await earlier replies.
+func deposeMaster(f *injection) {
+	const readers = 4 // they race with the timers that make the master step down
+	m, key := f.master(), fmt.Sprint("deposed:", f.rand.Uint64())
+	if m == nil {
+		return
+	}
+	var conns []*testkit.Client
+	for range readers {
+		if conn := m.dialAsMaster(); conn != nil {
+			defer conn.Close()
+			conns = append(conns, conn)
+		}
+	}
+	f.begin("%s", m.ID)
+	go m.query("SET", "probe", "1") //nolint:errcheck // the outcome does not matter
+	time.Sleep(between(f.rand, 0, 10*f.plan.network+f.plan.sync))
+	m.pause()
+	time.Sleep(2 * (f.plan.network + f.plan.sync)) // for the acknowledgments
+	heal := cut(f.linksBetween(hostsOf(m), hostsOf(f.except(m)...)))
+	defer heal()
+	time.Sleep(between(f.rand, electionTimeout, failoverLimit))
+	if f.admin("SET", key, "1") != nil || f.target.LocalReads {
+		conns = nil
+	}
+	for _, conn := range conns {
+		_ = conn.Send("GET", key) // Read fails too
+	}
+	time.Sleep(2 * f.plan.network)
+	m.resume()
+	for _, conn := range conns {
+		if reply, err := conn.Read(); err == nil && reply.Null {
+			f.Violation("P2", fmt.Sprintf("the deposed master %s did not find %s, which its successor had written", m.ID, key))
+		}
+		f.Count("check: read on a deposed master")
+	}
+}
+
+// dialAsMaster returns a connection on which s has reported itself as the master, or nil.
+func (s *server) dialAsMaster() *testkit.Client {
+	conn, err := s.cluster.target.Dial(s.Data)
+	if err != nil {
+		return nil
+	}
+	if role, err := conn.Do("ROLE"); err != nil || string(role.Elems[0].Text) != "master" {
+		conn.Close()
+		return nil
+	}
+	return conn
+}
+
+// leaveBehind cuts a replica off until the master has compacted the entries that it lacks. Its
+// clients stay connected while it installs the snapshot.
+func leaveBehind(f *injection) {
+	const writes = 16 // more than the minimum number of entries that compaction retains
+	m := f.master()
+	if m == nil || len(f.servers) < 2 {
+		return
+	}
+	s := pick(f.rand, f.except(m)...)
+	f.begin("%s", s.ID)
+	defer cut(f.linksBetween(hostsOf(s), hostsOf(f.except(s)...)))()
+	f.hold()
+	for range writes {
+		if !f.fill(2 * int(f.plan.trailingBytes) / writes) {
+			return
+		}
+	}
+	_ = f.admin("RAFT", "SNAPSHOT") // one may already be in progress
+}
