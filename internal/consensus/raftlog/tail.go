@@ -72,10 +72,12 @@ func nextCommit(data []byte, from int) (end int, ok bool) {
 	return 0, false
 }
 
-// isTorn reports whether the write in data[from:to] is missing a sector or its commit frame.
+// isTorn reports whether the write in data[from:to] is missing a sector or its commit frame. It
+// compares the frame's type together with its three reserved zero bytes, because the type alone is
+// common in entry data.
 func isTorn(data []byte, from, to int) bool {
 	to = (to + frameAlign - 1) / frameAlign * frameAlign
-	if to > len(data) || data[to-frameAlign] != segment.FrameCommit {
+	if to > len(data) || binary.LittleEndian.Uint32(data[to-frameAlign:]) != uint32(segment.FrameCommit) {
 		return true
 	}
 	for at := from; at < to; {
