@@ -88,10 +88,12 @@ type Monitor struct {
 	}
 	masters atomic.Pointer[[]status.Change] // recent masters, newest first
 	outage  atomic.Pointer[outageReason]
+	lagging atomic.Bool // see lag
 
 	// Owned by the goroutine that calls Refresh.
 	absence absence
 	alarm   alarm
+	lag     lag
 }
 
 // New returns a Monitor. The caller must call SetServers before the node starts.

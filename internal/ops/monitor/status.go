@@ -42,9 +42,34 @@ func (m *Monitor) Refresh(_, cur *failover.State) {
 	now := m.cfg.Clock.Boot()
 	m.trackMaster(&cur.View)
 	m.absence.observe(&cur.View, now, m.cfg.Timings.delays)
+	m.lagging.Store(m.lag.observe(&cur.View, m.cfg.FSM.Applied(), now) > maxLag)
 	if cur.MasterlessSince != 0 {
 		m.warn(&cur.View, now-cur.MasterlessSince)
 	}
+}
+
+// maxLag is how far a node may trail its peers before it reports that it is catching up.
+const maxLag = 2 * time.Second
+
+// lag measures how long this node takes to apply the entries that its peers have applied. It
+// detects a node that answers pings but does not replicate, whatever the cause.
+type lag struct {
+	target uint64        // a log index that a peer has applied
+	since  time.Duration // clock.Boot time at which the target was set
+}
+
+// observe returns how long the node has been short of its target, and sets a new target once the
+// node has reached the previous one.
+func (l *lag) observe(v *cluster.View, applied uint64, now time.Duration) time.Duration {
+	if applied >= l.target {
+		l.since = now
+		for i := range v.Peers {
+			if p := &v.Peers[i]; p.Contact {
+				l.target = max(l.target, p.Applied)
+			}
+		}
+	}
+	return now - l.since
 }
 
 // trackMaster records a new master, along with the reason it gave for its promotion.
@@ -234,7 +259,7 @@ func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 func (m *Monitor) selfStatus() *response {
 	v, disk := m.cfg.Raft.View(), m.cfg.Raft.Stats().Disk
 	s := &response{Masters: m.recentMasters(), Ownership: m.ownership(), Node: status.Node{
-		Ready: v.Ready && !m.cfg.Store.Unloaded(), Applied: m.cfg.FSM.Applied(),
+		Ready: v.Ready && !m.cfg.Store.Unloaded() && !m.lagging.Load(), Applied: m.cfg.FSM.Applied(),
 		Health: status.Health{Low: disk.Low, Blocked: v.Local.Blocked, Differs: m.cfg.Digests.Stats().Differs, Paused: m.cfg.CrashLoop.PausedBefore()},
 	}}
 	s.Node.WantsVote, s.Node.Health.SlowSync = v.Local.WantsVote, disk.SlowSync.Milliseconds()

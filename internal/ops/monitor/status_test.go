@@ -2,7 +2,9 @@ package monitor
 
 import (
 	"testing"
+	"time"
 
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/status"
 )
 
@@ -32,6 +34,23 @@ func TestSilentPeerIsUnchecked(t *testing.T) {
 	for _, n := range c.Nodes {
 		if n.Unchecked != (n.ID == "n2") {
 			t.Errorf("%s: Unchecked is %v", n.ID, n.Unchecked)
+		}
+	}
+}
+
+// A node lags only while it fails to reach an index that a peer has applied. Being slightly behind
+// peers that keep advancing is not lag.
+func TestLagGrowsOnlyWithoutProgress(t *testing.T) {
+	var l lag
+	for i, step := range []struct {
+		own, peer uint64
+		want      time.Duration
+	}{
+		{5, 5, 0}, {5, 9, 0}, {9, 12, 0}, {12, 15, 0}, {12, 20, time.Second}, {14, 20, 2 * time.Second}, {15, 20, 0},
+	} {
+		v := cluster.View{Peers: []cluster.PeerView{{Contact: true, Applied: step.peer}, {Applied: 100}}}
+		if got := l.observe(&v, step.own, time.Duration(i)*time.Second); got != step.want {
+			t.Errorf("step %d: lag is %v, want %v", i, got, step.want)
 		}
 	}
 }
