@@ -30,8 +30,7 @@ type Disk struct {
 	Errors int           // while positive, writes and syncs fail with EIO
 	Filled int64         // bytes taken by another program; at Capacity, files cannot grow
 
-	inodes    map[uint64]*inode // by the real inode number, which tmpfs never reuses
-	blockedAt time.Time
+	inodes map[uint64]*inode // by the real inode number, which tmpfs never reuses
 }
 
 // Capacity is the size of a Disk in bytes. Only Disk.Filled counts against it.
@@ -53,23 +52,11 @@ func (d *Disk) Wipe() error {
 	return os.Mkdir(d.Root, 0o700)
 }
 
-// Blocked returns how long ago the first operation ran into the current hang, or 0 if none has.
-func (d *Disk) Blocked() time.Duration {
-	if d.Hangs == 0 || d.blockedAt.IsZero() {
-		return 0
-	}
-	return time.Since(d.blockedAt)
-}
-
 // ready blocks while the disk hangs, and then returns the error of a failing disk.
 func (d *Disk) ready() error {
 	for d.Hangs > 0 {
-		if d.blockedAt.IsZero() {
-			d.blockedAt = time.Now()
-		}
 		time.Sleep(20 * time.Millisecond)
 	}
-	d.blockedAt = time.Time{}
 	if d.Errors > 0 {
 		return syscall.EIO
 	}

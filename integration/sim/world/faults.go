@@ -173,6 +173,7 @@ var diskFaults = []*fault{
 	{name: "hung disk", inject: func(f *injection) {
 		s := f.victim()
 		f.begin("%s", s.ID)
+		defer s.tolerateExit()() // a shutdown times out
 		adjust(f, 1, &s.disk.Hangs)
 	}},
 	{name: "failing disk", inject: func(f *injection) {

@@ -75,22 +75,30 @@ func (c *cluster) checkTime() {
 	}
 }
 
-// checkStatus checks that a node does not report a healthy cluster if a member or its disk has
-// been unresponsive for some time, or if writes have been failing for some time.
+// checkStatus asks a node for its status twice, detectionLimit apart. If both say healthy, every
+// member must have been running and replicating in between, and the cluster must accept writes.
 func (c *cluster) checkStatus(s *server) {
-	start := clock.Mono()
-	_, writable := c.write(detectionLimit, c.servers) // also makes the nodes use their disks
-	time.Sleep(start + detectionLimit - clock.Mono())
-	st, err := s.status()
-	if err != nil || st.Verdict.Level != status.Healthy {
-		c.Count("check: status was not healthy")
+	var applied uint64
+	if m := c.master(); m != nil {
+		applied = m.life.node.State().Applied
+	}
+	if _, ok := s.reportsHealthy(); !ok {
 		return
 	}
-	c.Count("check: status was healthy")
+	start := clock.Mono()
+	_, writable := c.write(detectionLimit, c.servers)
+	time.Sleep(start + detectionLimit - clock.Mono())
+	st, ok := s.reportsHealthy()
+	if !ok {
+		return
+	}
 	for _, m := range c.servers {
-		failed := m.silent() && m.silentSince < start || m.disk.Blocked() > clock.Mono()-start
-		if failed && slices.ContainsFunc(st.Nodes, func(n status.Node) bool { return n.ID == m.ID }) {
-			c.Violation("status", fmt.Sprintf("%s reports %q, but %s or its disk has not responded since before %v", s.ID, st.Verdict.Advice, m.ID, start))
+		switch i := slices.IndexFunc(st.Nodes, func(n status.Node) bool { return n.ID == m.ID }); {
+		case i < 0:
+		case m.silent() && m.silentSince < start:
+			c.Violation("status", fmt.Sprintf("%s reports %q, but %s has been silent since %v", s.ID, st.Verdict.Advice, m.ID, m.silentSince))
+		case st.Nodes[i].Applied < applied:
+			c.Violation("status", fmt.Sprintf("%s reports %q, but %s lacks index %d, which was applied before %v", s.ID, st.Verdict.Advice, m.ID, applied, start))
 		}
 	}
 	if writable || c.readOnly > 0 {
@@ -99,6 +107,16 @@ func (c *cluster) checkStatus(s *server) {
 	if _, writable = c.write(failoverLimit, c.servers); !writable && c.readOnly == 0 {
 		c.Violation("status", fmt.Sprintf("%s reported %q in the middle of a write outage that began before %v", s.ID, st.Verdict.Advice, start))
 	}
+}
+
+func (s *server) reportsHealthy() (*status.Cluster, bool) {
+	st, err := s.status()
+	if err != nil || st.Verdict.Level != status.Healthy {
+		s.cluster.Count("check: status was not healthy")
+		return nil, false
+	}
+	s.cluster.Count("check: status was healthy")
+	return st, true
 }
 
 // checkRecovery runs when all faults have ended.
