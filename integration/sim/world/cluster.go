@@ -39,6 +39,8 @@ type cluster struct {
 	wrongTime bool // a clock fault is in progress
 	// readOnly is positive while the cluster may reject writes although it is healthy.
 	readOnly int
+	// excused reports whether a verdict counts as healthy although it is not. It may be nil.
+	excused func(status.Verdict) bool
 
 	elections      elections
 	stopMonitoring func()
@@ -180,7 +182,7 @@ func (c *cluster) healthy() error {
 		if err != nil {
 			return err
 		}
-		if st.Verdict.Level != status.Healthy {
+		if st.Verdict.Level != status.Healthy && (c.excused == nil || !c.excused(st.Verdict)) {
 			return fmt.Errorf("%s reports: %s", s.ID, st.Verdict.Advice)
 		}
 	}

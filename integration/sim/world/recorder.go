@@ -63,13 +63,17 @@ func (r *recorder) finish() {
 
 // rarePaths maps log messages to the statistics that count them.
 var rarePaths = map[string]string{
-	"snapshot created":                                              "snapshot taken",
-	"raft: Installed remote snapshot":                               "snapshot installed from the master",
-	"completing interrupted snapshot installation":                  "snapshot install completed after a crash",
-	"raft: clearing log suffix":                                     "conflicting log entries truncated",
-	"raft: election won":                                            "election won",
-	"apply level raised":                                            "apply level raised",
-	"member returned with an empty disk; removing and re-adding it": "wiped member re-added",
+	"snapshot created":                               "snapshot taken",
+	"raft: installing snapshot on":                   "snapshot sent to a follower",
+	"raft: Installed remote snapshot":                "snapshot installed from the master",
+	"completing interrupted snapshot installation":   "snapshot install completed after a crash",
+	"raft: clearing log suffix":                      "conflicting log entries truncated",
+	"raft: election won":                             "election won",
+	"backup files are missing; repairing the backup": "backup repaired",
+	"backups have resumed":                           "backups resumed after a failure",
+	"the backup has a gap because the previous backup cannot be continued; times within the gap cannot be restored": "new backup after a gap",
+	"apply level raised": "apply level raised",
+	"member returned with an empty disk; removing and re-adding it":            "wiped member re-added",
 	"stepping down: heartbeats are reaching a quorum, but log entries are not": "master unable to replicate stepped down",
 }
 

@@ -86,7 +86,7 @@ type scenario struct {
 
 // scenarios returns the scenarios to draw from. Repeating one makes it more likely.
 func scenarios() []*scenario {
-	return []*scenario{singleCluster}
+	return []*scenario{singleCluster, singleCluster, singleCluster, singleCluster, singleCluster, backupScenario()}
 }
 
 var singleCluster = &scenario{
