@@ -107,11 +107,8 @@ const minFreeBytes = 1 << 30
 func (f directory) Write(_ context.Context, name string, contents []byte) error {
 	path := f.path(name)
 	dir := filepath.Dir(path)
-	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		err = errors.Join(os.MkdirAll(dir, 0o700), durable.Sync(filepath.Dir(dir)), durable.Sync(string(f)))
-		if err != nil {
-			return err
-		}
+	if err := f.makeDir(dir); err != nil {
+		return err
 	}
 	var volume syscall.Statfs_t
 	if err := syscall.Statfs(dir, &volume); err != nil {
@@ -121,6 +118,17 @@ func (f directory) Write(_ context.Context, name string, contents []byte) error 
 		return fmt.Errorf("%w: backups require at least 1 GiB of free space (or 25%% of the volume, if that is less)", syscall.ENOSPC)
 	}
 	return durable.WriteFile(path, contents)
+}
+
+// makeDir creates dir if necessary, and syncs the directories that lead to it. It does so even if
+// dir exists, because an earlier call may have failed or crashed before it synced them.
+func (f directory) makeDir(dir string) error {
+	err := os.MkdirAll(dir, 0o700)
+	for ; err == nil && dir != f.path(""); dir = filepath.Dir(dir) {
+		err = durable.Sync(filepath.Dir(dir))
+	}
+	_ = durable.Sync(filepath.Dir(dir)) // the location's parent may be unreadable or read-only
+	return err
 }
 
 // Remove deletes a file and any parent directories that become empty.
