@@ -159,7 +159,7 @@ func linkSegments(from, to string) error {
 		} else {
 			err = os.Symlink(filepath.Join(from, name), filepath.Join(to, name))
 		}
-		if err != nil {
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the tail is listed before it is created
 			return err
 		}
 	}

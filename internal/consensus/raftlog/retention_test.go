@@ -108,6 +108,20 @@ func TestDropLostSegments(t *testing.T) {
 	must(t, w.Close())
 }
 
+// A crash may leave a new tail segment listed but not yet created.
+func TestHistoryWithoutTailSegment(t *testing.T) {
+	dir := t.TempDir()
+	disk, err := OpenStore(WAL, dir, segmentBytes, nil, hclog.NewNullLogger())
+	must(t, err)
+	must(t, disk.Close())
+	list, err := filepath.Glob(filepath.Join(dir, walDir, "*.wal"))
+	must(t, err)
+	must(t, os.Remove(list[0]))
+	h, err := OpenHistory(WAL, dir, nil, hclog.NewNullLogger())
+	must(t, err)
+	must(t, h.Close())
+}
+
 func TestDirectoryNameWithGlobCharacters(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data[1]*", "raft")
 	must(t, os.MkdirAll(dir, 0o700))
