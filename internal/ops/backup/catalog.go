@@ -209,6 +209,9 @@ func (t *tails) lastGap() (last Gap) {
 func appendFiles(ctx context.Context, s Store, dir string, files []file) ([]file, error) {
 	err := s.List(ctx, dir, func(name string, size int64) {
 		if f, ok := parse(name); ok {
+			if n := len(files); n > 0 && files[n-1].dir == f.dir {
+				f.dir = files[n-1].dir // share the string, since there may be millions of files
+			}
 			f.size = size
 			files = append(files, f)
 		}

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unique"
 
 	"filippo.io/age"
 )
@@ -121,7 +120,7 @@ func parse(name string) (f file, ok bool) {
 	if len(fields) != 7 || known < 0 {
 		return f, false
 	}
-	f = file{dir: unique.Make(path.Dir(path.Clean(day))).Value(), kind: kinds[known], unfinished: tmp}
+	f = file{dir: strings.Clone(path.Dir(path.Clean(day))), kind: kinds[known], unfinished: tmp}
 	for i, number := range []*uint64{&f.first, &f.last, &f.term} {
 		*number, _ = strconv.ParseUint(fields[1+i], 10, 64) // the round trip below catches errors
 	}
