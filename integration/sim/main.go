@@ -62,7 +62,7 @@ func (o *options) run(ctx context.Context, w io.Writer, patches []string) error 
 		return o.replay(ctx, w, s, trial{o.seed, o.omit})
 	}
 	if o.first == 0 {
-		o.first = 1 + rand.Uint64N(1e12) //nolint:gosec // not a secret
+		o.first = 1 + rand.Uint64N(1e12)
 	}
 	fmt.Fprintf(w, "running seeds %d to %d\n", o.first, o.first+o.seeds-1)
 	var sum summary

@@ -83,7 +83,7 @@ func (s *simulator) run(ctx context.Context, t trial, timeline string) report.Ru
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
 	// The path has a fixed length because it can appear in messages between nodes.
-	dir := fmt.Sprintf("/dev/shm/holdfast-sim-%016x", rand.Uint64()) //nolint:gosec // Mkdir fails if it exists
+	dir := fmt.Sprintf("/dev/shm/holdfast-sim-%016x", rand.Uint64())
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return report.Run{Seed: t.seed, Guarantee: "simulator", Violation: err.Error()}
 	}
@@ -93,7 +93,7 @@ func (s *simulator) run(ctx context.Context, t trial, timeline string) report.Ru
 		args = append(args, "--omit", t.omitList())
 	}
 	var stdout, stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, s.runner, args...) //nolint:gosec // built by newSimulator
+	cmd := exec.CommandContext(ctx, s.runner, args...)
 	cmd.Env = []string{"GOMAXPROCS=1", "TZ=UTC", "TMPDIR=" + dir}
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the stacks

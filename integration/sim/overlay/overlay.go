@@ -66,7 +66,7 @@ func editLibrary(src string) (map[string]string, error) {
 	for _, e := range slices.Concat(scheduling, processes, determinism, devices) {
 		path := filepath.Join(src, e.file)
 		if _, ok := files[path]; !ok {
-			text, err := os.ReadFile(path) //nolint:gosec // in the Go installation
+			text, err := os.ReadFile(path)
 			if err != nil {
 				return nil, fmt.Errorf("%w: %w", ErrUnsupported, err)
 			}
@@ -101,7 +101,7 @@ func applyPatch(ctx context.Context, patch, module, dir string, replacements map
 	for _, line := range stats {
 		path := filepath.Join(module, line[strings.LastIndexByte(line, '\t')+1:])
 		replacements[path] = filepath.Join(dir, path)
-		text, err := os.ReadFile(path) //nolint:gosec // in the module
+		text, err := os.ReadFile(path)
 		if err := errors.Join(err, writeFile(replacements[path], text)); err != nil {
 			return err
 		}
@@ -116,7 +116,7 @@ func writeFile(path string, data []byte) error {
 
 // run executes a command in dir and returns the lines of its standard output.
 func run(ctx context.Context, dir, name string, args ...string) ([]string, error) {
-	cmd := exec.CommandContext(ctx, name, args...) //nolint:gosec // go or git
+	cmd := exec.CommandContext(ctx, name, args...)
 	var stderr strings.Builder
 	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "CGO_ENABLED=0"), &stderr
 	out, err := cmd.Output()

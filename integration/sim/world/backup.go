@@ -134,7 +134,7 @@ func (b *backups) deleteFiles(f *injection) {
 		}
 		deleted = append(deleted, entry.Name()[:30])
 		b.lostFiles, b.unnoticed, b.promised = true, true, 0
-		return os.Remove(path) //nolint:gosec // the store has no symlinks
+		return os.Remove(path)
 	}))
 	if deleted != nil {
 		f.begin("%s", deleted)

@@ -162,7 +162,7 @@ func (c *cluster) complete() error {
 		return err
 	}
 	for _, n := range st.Nodes {
-		if !n.Votes || !n.Responding || !n.Ready {
+		if !n.Votes || !n.Responding || n.Unchecked || !n.Ready {
 			return fmt.Errorf("%s is not a ready voter: %s", n.ID, st.Verdict.Advice)
 		}
 	}

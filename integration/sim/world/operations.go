@@ -42,8 +42,7 @@ var operations = []*fault{
 		_ = f.admin("RAFT", "DEMOTE", s.ID) // may be rejected
 		f.hold()
 		f.eventually(s.ID+" to be promoted", func() error {
-			_ = f.admin("RAFT", "PROMOTE", s.ID) // fails if s is a voter
-			return f.complete()
+			return succeededOr(f.admin("RAFT", "PROMOTE", s.ID), "is already a voter")
 		})
 	})},
 	{name: "rolling upgrade", fits: func(p *plan) bool { return p.oldRelease }, inject: exclusive(upgrade)},
@@ -60,9 +59,18 @@ func exclusive(operation func(f *injection)) func(f *injection) {
 		defer func() { f.changing = false }()
 		if f.complete() == nil {
 			operation(f)
+			time.Sleep(2 * time.Second) // until status reflects the operation
 			f.eventually("the cluster to be complete after: "+f.name, f.complete)
 		}
 	}
+}
+
+// succeededOr returns err, unless its text shows that an earlier attempt has succeeded.
+func succeededOr(err error, text string) error {
+	if err != nil && strings.Contains(err.Error(), text) {
+		return nil
+	}
+	return err
 }
 
 // eventually is like await for a condition that other faults may delay until they end.
@@ -112,11 +120,7 @@ func (c *cluster) remove(s *server, command ...string) {
 	}
 	s.mayFail++ // a removed node exits with an error
 	c.eventually(s.ID+" to be removed", func() error {
-		err := c.admin(command...)
-		if err != nil && strings.Contains(err.Error(), s.ID+" is not a member") {
-			return nil // an earlier attempt succeeded
-		}
-		return err
+		return succeededOr(c.admin(command...), s.ID+" is not a member")
 	})
 	c.servers = c.except(s)
 	s.crash()
