@@ -243,7 +243,7 @@ func (a *applier) exec(tx *store.Tx, x *unitPayload) resp.Value {
 		}
 	}
 	for i := range x.queue {
-		if err := x.queue[i].CheckMemory(&tx.Reader); err != nil {
+		if err := x.queue[i].Admit(&tx.Reader); err != nil {
 			return resp.Err(resp.ExecAborted(err))
 		}
 	}

@@ -102,6 +102,15 @@ func TestImportStepsApplyExactlyOnce(t *testing.T) {
 	r.replay(r.table)
 }
 
+// A transaction that reaches the log after the cluster has been fenced is rejected as a whole, so
+// that EXEC does not appear to succeed (P5).
+func TestFenceAbortsTransactionsInFlight(t *testing.T) {
+	r := newImportRig(t)
+	wantOutcomes(t, r.submit(r.enter(ownership.Primary)), ok)
+	exec := transaction(nil, r.request("default", bytes.Fields([]byte("incr n"))))
+	wantOutcomes(t, r.submit(r.enter(ownership.Fenced), exec), ok, "-"+string(resp.ExecAborted(resp.Fenced("old:6379")))+"\r\n")
+}
+
 // A transaction from the source is never rejected as too expensive, because the source has already
 // executed it (P1). For example, when a large set is renamed on the source, the change arrives as
 // one transaction that adds all its members.

@@ -174,13 +174,8 @@ func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 	if err := c.permit(tx.User(c.User), tx.HasUsers(), &tx.Meter); err != nil {
 		return resp.Err(err)
 	}
-	if err := c.CheckMemory(&tx.Reader); err != nil {
+	if err := c.Admit(&tx.Reader); err != nil {
 		return resp.Err(err)
-	}
-	if c.User != "" && c.Spec.IsWrite() {
-		if err := CheckWritable(tx.Ownership()); err != nil {
-			return resp.Err(err)
-		}
 	}
 	reply = c.run(&tx.Reader, tx, o)
 	if tx.Left() < 0 {
@@ -190,10 +185,15 @@ func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 	return reply
 }
 
-// CheckMemory returns an error if the command adds data and memory was low when the command was
-// proposed. The connection has already made this check, but earlier commands may have used up the
-// remaining memory since then.
-func (c *Call) CheckMemory(r *store.Reader) error {
+// Admit returns an error if the command is a client's write and the cluster rejects writes, or if
+// it adds data and memory was low when it was proposed. The connection has already made these
+// checks, but earlier log entries may have fenced the cluster or used up the memory since then.
+func (c *Call) Admit(r *store.Reader) error {
+	if c.User != "" && c.Spec.IsWrite() {
+		if err := CheckWritable(r.Ownership()); err != nil {
+			return err
+		}
+	}
 	if !c.LowMemory || !c.Spec.Has(FlagDenyOOM) {
 		return nil
 	}
