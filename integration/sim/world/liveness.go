@@ -85,9 +85,12 @@ func (c *cluster) checkStatus(s *server) {
 	if _, ok := s.reportsHealthy(); !ok {
 		return
 	}
-	start := clock.Mono()
-	_, writable := c.write(detectionLimit, c.servers)
+	start, readOnly, writable := clock.Mono(), c.readOnly > 0, false
+	if !readOnly {
+		_, writable = c.write(detectionLimit, c.servers)
+	}
 	time.Sleep(start + detectionLimit - clock.Mono())
+	asked := clock.Mono()
 	st, ok := s.reportsHealthy()
 	if !ok {
 		return
@@ -101,7 +104,8 @@ func (c *cluster) checkStatus(s *server) {
 			c.Violation("status", fmt.Sprintf("%s reports %q, but %s lacks index %d, which was applied before %v", s.ID, st.Verdict.Advice, m.ID, applied, start))
 		}
 	}
-	if writable || c.readOnly > 0 {
+	// A late reply may describe the gap between two outages.
+	if writable || readOnly || c.readOnly > 0 || clock.Mono()-asked > time.Second {
 		return
 	}
 	if _, writable = c.write(failoverLimit, c.servers); !writable && c.readOnly == 0 {

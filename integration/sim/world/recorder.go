@@ -61,20 +61,21 @@ func (r *recorder) finish() {
 	r.exit(r.result)
 }
 
-// rarePaths maps log messages to the statistics that count them.
-var rarePaths = map[string]string{
-	"snapshot created":                               "snapshot taken",
-	"raft: installing snapshot on":                   "snapshot sent to a follower",
-	"raft: Installed remote snapshot":                "snapshot installed from the master",
-	"completing interrupted snapshot installation":   "snapshot install completed after a crash",
-	"raft: clearing log suffix":                      "conflicting log entries truncated",
-	"raft: election won":                             "election won",
-	"backup files are missing; repairing the backup": "backup repaired",
-	"backups have resumed":                           "backups resumed after a failure",
-	"the backup has a gap because the previous backup cannot be continued; times within the gap cannot be restored": "new backup after a gap",
-	"apply level raised": "apply level raised",
-	"member returned with an empty disk; removing and re-adding it":            "wiped member re-added",
-	"stepping down: heartbeats are reaching a quorum, but log entries are not": "master unable to replicate stepped down",
+// rarePaths maps the beginnings of log messages to the statistics that count them.
+var rarePaths = [][2]string{
+	{"raft: election won", "election won"},
+	{"raft: clearing log suffix", "conflicting log entries truncated"},
+	{"snapshot created", "snapshot taken and log compacted"},
+	{"raft: Installed remote snapshot", "snapshot installed from the master"},
+	{"completing interrupted snapshot", "snapshot install completed after a crash"},
+	{"member returned with an empty disk", "wiped member re-added"},
+	{"stepping down: heartbeats are reaching", "master unable to replicate stepped down"},
+	{"apply level raised", "apply level raised"},
+	{"backup files are missing", "backup repaired"},
+	{"backups have resumed", "backups resumed after a failure"},
+	{"the backup has a gap", "new backup after a gap"},
+	{"partial resynchronization accepted", "partial resync of a standby"},
+	{"full resynchronization finished", "full or incremental resync of a standby"},
 }
 
 // logHandler copies a node's log to the timeline.
@@ -107,8 +108,10 @@ func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 		details.WriteString(" " + a.String())
 	}
 	h.record(h.node, r.Level.String()+" "+r.Message, details.String())
-	if path, ok := rarePaths[r.Message]; ok {
-		h.Count("path: " + path)
+	for _, path := range rarePaths {
+		if strings.HasPrefix(r.Message, path[0]) {
+			h.Count("path: " + path[1])
+		}
 	}
 	if h.observe != nil {
 		h.observe(&r)

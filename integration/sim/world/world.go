@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -63,6 +64,7 @@ type world struct {
 	dir    string
 
 	clusters    []*cluster
+	pair        *pair          // nil unless the clusters are a standby pair
 	clients     []*kernel.Host // one for each workload
 	hosts       int            // number of client hosts, including the operator's
 	faultsEnd   time.Duration  // when the last fault starts, by clock.Mono
@@ -86,7 +88,7 @@ type scenario struct {
 
 // scenarios returns the scenarios to draw from. Repeating one makes it more likely.
 func scenarios() []*scenario {
-	return []*scenario{singleCluster, singleCluster, singleCluster, singleCluster, singleCluster, backupScenario()}
+	return append(slices.Repeat([]*scenario{singleCluster}, 8), backupScenario(), backupScenario(), standbyScenario, disasterScenario)
 }
 
 var singleCluster = &scenario{
