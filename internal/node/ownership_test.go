@@ -239,6 +239,16 @@ func TestFencedClusterFeedsReplicas(t *testing.T) {
 	}
 }
 
+// A primary is not healthy until it has heard from its standby, even if no poll has failed yet.
+func TestPrimaryDoesNotAssumeWorkingStandby(t *testing.T) {
+	t.Parallel()
+	m := single(t)
+	setPhase(t, []*member{m}, ownership.Primary)
+	if got := m.node.status.Cluster(t.Context()).Verdict; !strings.HasPrefix(got.Advice, "The standby pair needs attention") {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestStatusReportsClientPause(t *testing.T) {
 	t.Parallel()
 	m := single(t)

@@ -56,6 +56,9 @@ func (m *Importer) Problem() string {
 	if text := m.problem.Load(); text != nil {
 		return *text
 	}
+	if s.Phase == ownership.Primary && s.Peer.Kind == ownership.Holdfast && m.exchanger.recent() == nil {
+		return "the master has not heard from the other cluster yet" // its first round is still to come
+	}
 	if err := m.replicator.Problem(); err != nil && s.Replicating() && m.progress().Halted == "" {
 		return oneLine(err)
 	}
