@@ -185,17 +185,18 @@ func (x *exchanger) poll(ctx context.Context, peer ownership.Peer) *contact {
 	return c
 }
 
-// findMaster tries the last known master, and then all other nodes. If peer.ID is empty, any
-// cluster is accepted. The caller must close the answer's client.
+// findMaster tries the last known master, and then all nodes. That includes the master again,
+// because it closes new connections at the moment it is fenced. If peer.ID is empty, any cluster is
+// accepted. The caller must close the answer's client.
 func (x *exchanger) findMaster(ctx context.Context, peer ownership.Peer) (*answer, ownership.Reach, error) {
 	first, firstErr := x.askNode(ctx, peer.Addr, peer.ID)
 	if firstErr == nil {
 		return first, ownership.Reached, nil
 	}
-	others := slices.DeleteFunc(peer.Nodes.Elements(), func(addr string) bool { return addr == peer.Addr })
-	answers := make([]*answer, len(others))
-	errs := parallel(len(others), func(i int) (err error) {
-		answers[i], err = x.askNode(ctx, others[i], peer.ID)
+	nodes := peer.Nodes.Elements()
+	answers := make([]*answer, len(nodes))
+	errs := parallel(len(nodes), func(i int) (err error) {
+		answers[i], err = x.askNode(ctx, nodes[i], peer.ID)
 		return err
 	})
 	if answers = slices.DeleteFunc(answers, func(a *answer) bool { return a == nil }); len(answers) > 0 {

@@ -7,11 +7,13 @@ import (
 	"net"
 	"reflect"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store/ownership"
 )
 
@@ -66,6 +68,26 @@ func TestPeerNodesArePolledConcurrently(t *testing.T) {
 			t.Errorf("findMaster returned %v and %v after %v", reach, err, took)
 		}
 	})
+}
+
+// The last known master gets a second attempt, because it may be the peer's only node.
+func TestLastKnownMasterIsPolledTwice(t *testing.T) {
+	var dialed []string
+	var mu sync.Mutex
+	refuse := func(_ context.Context, _, addr string) (net.Conn, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		dialed = append(dialed, addr)
+		return nil, net.ErrClosed
+	}
+	x := &exchanger{m: &Importer{cfg: Config{
+		Cluster: namedCluster{}, Clock: clock.System{},
+		Server: func(addr string) *psyncclient.Server { return &psyncclient.Server{Addr: addr, Dial: refuse} },
+	}}}
+	x.poll(t.Context(), ownership.Peer{ID: "b", Addr: "old:1", Nodes: "old:1"})
+	if want := []string{"old:1", "old:1"}; !slices.Equal(dialed, want) {
+		t.Errorf("dialed %q, want %q", dialed, want)
+	}
 }
 
 // Clusters on different machines cannot be paired while one of them advertises a loopback address.
