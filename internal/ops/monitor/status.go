@@ -28,6 +28,13 @@ type response struct {
 	Node      status.Node
 	Masters   []status.Change
 	Ownership *status.Ownership
+	Replica   bool // the node is not acting as the master
+}
+
+// lacksPeerProblems reports whether the cluster has a peer about which the node knows too little.
+// This applies to the presumed master during a change of master.
+func (r *response) lacksPeerProblems() bool {
+	return r.Replica && r.Ownership != nil && r.Ownership.Peer.Kind != ""
 }
 
 func (m *Monitor) recentMasters() []status.Change {
@@ -174,6 +181,10 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 	}
 	// Ignore this caller's cancellation, because other callers share the result.
 	merge(c, queryPeers[response](context.WithoutCancel(ctx), m.cfg.Raft, &v, ids, statusKind))
+	if c.Master == c.ReportedBy { // query the local node last, as its role may have changed since
+		self := m.selfStatus()
+		c.Ownership, c.MasterUnchecked = self.Ownership, self.lacksPeerProblems()
+	}
 	furthest := uint64(0)
 	for i := range c.Nodes {
 		furthest = max(furthest, c.Nodes[i].Applied)
@@ -200,7 +211,7 @@ func merge(c *status.Cluster, responses []*response) {
 		c.Nodes[i] = mergeNode(c.Nodes[i], r.Node)
 		c.Masters = status.Merge(c.Masters, r.Masters)
 		if c.Nodes[i].ID == c.Master { // the local state may be stale, and lacks the peer's problems
-			c.Ownership, c.MasterUnchecked = r.Ownership, false
+			c.Ownership, c.MasterUnchecked = r.Ownership, r.lacksPeerProblems()
 		}
 	}
 }
@@ -258,7 +269,7 @@ func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 
 func (m *Monitor) selfStatus() *response {
 	v, disk := m.cfg.Raft.View(), m.cfg.Raft.Stats().Disk
-	s := &response{Masters: m.recentMasters(), Ownership: m.ownership(), Node: status.Node{
+	s := &response{Masters: m.recentMasters(), Ownership: m.ownership(), Replica: !m.cfg.Roles.IsMaster(), Node: status.Node{
 		Ready: v.Ready && !m.cfg.Store.Unloaded() && !m.lagging.Load(), Applied: m.cfg.FSM.Applied(),
 		Health: status.Health{Low: disk.Low, Blocked: v.Local.Blocked, Differs: m.cfg.Digests.Stats().Differs, Paused: m.cfg.CrashLoop.PausedBefore()},
 	}}

@@ -20,8 +20,11 @@ func TestReplicaReportsOwnershipOfTheMaster(t *testing.T) {
 	if c := merged(&response{Ownership: want}); c.Ownership != want || c.MasterUnchecked {
 		t.Errorf("got %+v, want the master's state", c)
 	}
-	if c := merged(nil); !c.MasterUnchecked {
-		t.Errorf("got %+v, want the master marked as unchecked", c)
+	deposed := &response{Replica: true, Ownership: &status.Ownership{Peer: status.Peer{Kind: status.PeerCluster}}}
+	for _, r := range []*response{nil, deposed} {
+		if c := merged(r); !c.MasterUnchecked {
+			t.Errorf("got %+v, want the master marked as unchecked", c)
+		}
 	}
 }
 
