@@ -1,7 +1,7 @@
 //go:build linux
 
-// Sim searches for defects by deterministic simulation. Each seed describes a cluster, workloads and
-// a schedule of faults, and runs in a process of its own. See docs/testing.md.
+// Sim searches for defects by deterministic simulation. Each seed describes a cluster, workloads
+// and a schedule of faults, and runs in a process of its own. See docs/testing.md.
 package main
 
 import (
@@ -68,7 +68,7 @@ func (o *options) run(ctx context.Context, w io.Writer, patches []string) error 
 	var sum summary
 	for r := range s.search(ctx, sequence(o.first, o.seeds), o.twice) {
 		sum.add(&r)
-		if r.Guarantee == "" || ctx.Err() != nil {
+		if r.Guarantee == "" {
 			continue
 		}
 		fmt.Fprintf(w, "seed %d failed: %s: %s\n", r.Seed, r.Guarantee, r.Violation)
@@ -129,7 +129,7 @@ func (o *options) killMutant(ctx context.Context, patch string) (string, error) 
 	defer s.close()
 	first := max(o.first, 1)
 	for r := range s.search(ctx, sequence(first, o.seeds), false) {
-		if r.Guarantee != "" && ctx.Err() == nil {
+		if r.Guarantee != "" {
 			text, _, _ := strings.Cut(r.Violation, "\n")
 			return fmt.Sprintf("caught after %3d seeds  %s: %s", r.Seed-first+1, r.Guarantee, text), nil
 		}

@@ -115,8 +115,8 @@ func sequence(first, count uint64) []trial {
 	return trials
 }
 
-// search runs trials on all CPUs and yields the results in order. If twice is set, it runs each
-// trial again and reports a difference as a violation.
+// search runs trials on all CPUs and yields the results in order, until ctx is canceled. If twice
+// is set, it runs each trial again and reports a difference as a violation.
 func (s *simulator) search(ctx context.Context, trials []trial, twice bool) iter.Seq[report.Run] {
 	return func(yield func(report.Run) bool) {
 		var workers sync.WaitGroup
@@ -132,20 +132,13 @@ func (s *simulator) search(ctx context.Context, trials []trial, twice bool) iter
 		for range runtime.GOMAXPROCS(0) {
 			workers.Go(func() {
 				for i := range jobs {
-					if ctx.Err() == nil {
-						results[i] <- s.runChecked(ctx, trials[i], twice)
-					}
+					results[i] <- s.runChecked(ctx, trials[i], twice)
 				}
 			})
 		}
 		for _, result := range results {
-			select {
-			case <-ctx.Done():
+			if r := <-result; ctx.Err() != nil || !yield(r) {
 				return
-			case r := <-result:
-				if !yield(r) {
-					return
-				}
 			}
 		}
 	}
@@ -166,7 +159,7 @@ func (s *simulator) shrink(ctx context.Context, failed *report.Run) trial {
 	return shrink(failed.Seed, len(failed.Steps), func(candidates []trial) int {
 		i := 0
 		for r := range s.search(ctx, candidates, false) {
-			if r.Guarantee == failed.Guarantee && ctx.Err() == nil {
+			if r.Guarantee == failed.Guarantee {
 				return i
 			}
 			i++

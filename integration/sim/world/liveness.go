@@ -3,7 +3,6 @@
 package world
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -53,14 +52,13 @@ func (c *cluster) write(limit time.Duration, servers []*server) (time.Duration, 
 
 // startMonitoring starts to compare the reported status with the truth.
 func (c *cluster) startMonitoring() {
-	ctx, cancel := context.WithCancel(context.Background())
-	c.stopMonitoring = cancel
-	go func() {
-		for clock.Sleep(ctx, rand.N(10*time.Second)) {
+	c.stopMonitoring = c.newClientHost().Start(func() {
+		for {
+			time.Sleep(rand.N(10 * time.Second))
 			c.checkTime()
 			go c.checkStatus(c.servers[rand.N(len(c.servers))])
 		}
-	}()
+	}).Kill
 }
 
 // checkTime checks that the master's cluster time is accurate (P4).

@@ -65,7 +65,7 @@ func (r *recorder) finish() {
 var rarePaths = [][2]string{
 	{"raft: election won", "election won"},
 	{"raft: clearing log suffix", "conflicting log entries truncated"},
-	{"snapshot created", "snapshot taken and log compacted"},
+	{"snapshot created", "snapshot taken"},
 	{"raft: Installed remote snapshot", "snapshot installed from the master"},
 	{"completing interrupted snapshot", "snapshot install completed after a crash"},
 	{"member returned with an empty disk", "wiped member re-added"},

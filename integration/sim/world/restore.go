@@ -140,7 +140,8 @@ func (b *backups) explain(err error, at, reach int64, fromBackup bool) {
 	b.Violation("restore", fmt.Sprintf("the source should reach %d, but a restore to %d failed: %v", reach, at, err))
 }
 
-// expired reports whether backup-keep, which counts back from the newest backup, may exclude a time.
+// expired reports whether backup-keep, which counts back from the newest backup, may exclude a
+// time.
 func (b *backups) expired(at int64) bool {
 	_, catalog := b.catalog()
 	for i := range catalog.Backups {
