@@ -150,7 +150,7 @@ fuzz: ## run each fuzz target for FUZZTIME= (10s); an empty GUIDED= skips the in
 integration: deps ## run the integration tests; AREA=failover selects one package
 	$(WITH_BINARY) $(INTEGRATION) -timeout 30m -v $(addprefix ./integration/,$(AREA))
 
-sim: ## simulate SEEDS= (100) random seeds, or replay SEED= (OMIT= steps, PATCH= the product first)
+sim: ## simulate SEEDS= (100) seeds starting at FIRST= (random), or replay SEED=; OMIT= skips steps, PATCH= applies a mutant
 	$(GO) run ./integration/sim $(addprefix --seed=,$(SEED)) $(addprefix --omit=,$(OMIT)) $(addprefix --patch=,$(PATCH)) \
 		$(addprefix --first=,$(FIRST)) --seeds=$(SEEDS)
 

@@ -50,8 +50,7 @@ func TestPartitionLosesWritesInRedis(t *testing.T) {
 	}
 }
 
-// The strictest settings of Redis that tolerate a node failure limit the loss but do not prevent
-// it.
+// Redis still loses writes with the strictest settings that tolerate a node failure.
 func TestPartitionLosesWritesInRedisWithMinReplicas(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("runs only with HOLDFAST_FULL=1")

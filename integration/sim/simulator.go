@@ -27,7 +27,8 @@ import (
 
 const (
 	runnerPackage = "./integration/sim/runner"
-	// runTimeout ends a run in which a goroutine spins, so that simulated time cannot advance.
+	// runTimeout ends a run in which a goroutine spins and thus keeps simulated time from
+	// advancing.
 	runTimeout = 5 * time.Minute
 )
 

@@ -88,7 +88,7 @@ func newConn(owner *Process, port uint16, timeout time.Duration) *conn {
 	return c
 }
 
-// check returns the error with which the operation that w belongs to must fail, if any.
+// check returns the error, if any, with which w's Read or Write must fail.
 func (c *conn) check(op string, w *waiter) error {
 	err := c.err
 	switch {

@@ -31,7 +31,7 @@ type Kernel struct {
 
 // Run starts a simulation and calls main, which must end the program instead of returning. The seed
 // determines the scheduling and all values of math/rand and crypto/rand. If preempt is not 0, a
-// goroutine also yields before one in preempt lock acquisitions.
+// goroutine also yields before acquiring a lock, with probability 1/preempt.
 func Run(seed, preempt uint64, main func(k *Kernel)) {
 	k := &Kernel{
 		processes: []*Process{nil},
@@ -42,8 +42,8 @@ func Run(seed, preempt uint64, main func(k *Kernel)) {
 	k.boot(seed, preempt, func() { main(k) })
 }
 
-// Current returns the process of the calling goroutine, or nil if the kernel or the Go runtime
-// called.
+// Current returns the process of the calling goroutine, or nil if the caller is the kernel or the
+// Go runtime.
 func (k *Kernel) Current() *Process {
 	if pid := currentPID(); pid != 0 {
 		return k.processes[pid]
@@ -123,10 +123,10 @@ func (p *Process) dead() bool {
 	}
 }
 
-// Pause is SIGSTOP. The host keeps accepting connections and data for the process.
+// Pause simulates SIGSTOP. The host keeps accepting connections and data for the process.
 func (p *Process) Pause() { p.setState(stopped) }
 
-// Resume is SIGCONT.
+// Resume simulates SIGCONT.
 func (p *Process) Resume() { p.setState(running) }
 
 func (p *Process) setState(state int) {
@@ -135,8 +135,8 @@ func (p *Process) setState(state int) {
 	}
 }
 
-// Kill is SIGKILL: the goroutines of the process never run again, not even their deferred calls,
-// and its sockets and files are closed. A process must not kill itself.
+// Kill simulates SIGKILL: the goroutines of the process never run again, not even their deferred
+// calls, and its sockets and files are closed. A process must not kill itself.
 func (p *Process) Kill() {
 	if p.dead() {
 		return

@@ -21,8 +21,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/verify"
 )
 
-// backupLag is how long a working backup may take to reach a write, or to notice lost files. The
-// master saves every ten seconds, and a save may have just begun.
+// backupLag is how long the master may take to back up a write or to notice lost files. It saves
+// every ten seconds, and a save may have just begun.
 const backupLag = 15 * time.Second
 
 // backups is a cluster that saves backups to a shared directory.
@@ -31,7 +31,7 @@ type backups struct {
 	store    *kernel.Disk
 	keep     time.Duration // backup-keep
 	identity string        // the key file, or "" if the backups are not encrypted
-	spare    *cluster      // the servers that are restored to
+	spare    *cluster      // the servers that receive restored data
 
 	model     *model
 	stopModel func()
@@ -76,7 +76,7 @@ func (b *backups) start(w *world) verify.Target {
 	}
 	w.Event("world", strings.Join(directives[1:], ", "))
 	b.cluster, b.spare = w.startCluster("n", directives...), w.newCluster("r")
-	w.clusters = []*cluster{b.cluster} // faults spare the restored servers
+	w.clusters = []*cluster{b.cluster} // exempt the restored servers from faults
 	b.excused = b.pastLoss
 	b.notePromise()
 
@@ -110,8 +110,8 @@ func (b *backups) slowStore(f *injection) {
 	storeFault(f, between(f.rand, 0, 3*time.Second), &b.store.Delay)
 }
 
-// losePower also affects the nodes, because they may have files open on the store. It restores the
-// backup before they can repair it.
+// losePower also affects the nodes, because they may have files open on the store. It tests a
+// restore before the nodes can repair the backup.
 func (b *backups) losePower(f *injection) {
 	b.notePromise()
 	last := b.servers[len(b.servers)-1]
@@ -166,8 +166,8 @@ func (b *backups) wholeLogs() bool {
 	return b.plan.logKeep != "0s" && counts["fault: full disk"] == 0 && counts["path: snapshot sent to a follower"] == 0
 }
 
-// pastLoss reports whether the verdict only warns of a gap or of lost files, and has reason to.
-// These warnings outlast the run.
+// pastLoss reports whether the verdict is only a justified warning about a gap or lost files. These
+// warnings outlast the run.
 func (b *backups) pastLoss(v status.Verdict) bool {
 	return strings.HasPrefix(v.Advice, "The backups have a gap") && (b.lostFiles || !b.wholeLogs()) ||
 		strings.HasPrefix(v.Advice, "Backup files were lost") && b.lostFiles

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// compoundFaults are sequences of faults that aim at states which independent faults rarely reach.
+// compoundFaults are sequences of faults aimed at states that independent faults rarely reach.
 var compoundFaults = []*fault{
 	{name: "quorum shift", inject: func(f *injection) { f.shiftQuorum(f.victim(), f.losePower) }},
 	{name: "quorum shift with a wiped disk", fits: replicated, inject: exclusive(func(f *injection) {
@@ -22,9 +22,9 @@ var compoundFaults = []*fault{
 	{name: "replica left behind", fits: replicated, inject: leaveBehind},
 }
 
-// shiftQuorum lets a bare majority commit writes, and then replaces it with another majority that
-// shares only the pivot with it. The pivot has a slow disk and is stopped right after an
-// acknowledgment, so the write survives only if the pivot had really stored it (P1).
+// shiftQuorum lets a bare majority commit writes, and then replaces it with a second majority that
+// overlaps it in only one node, the pivot. The pivot has a slow disk and is stopped right after an
+// acknowledgment, so the write survives only if the pivot had synced it (P1).
 func (f *injection) shiftQuorum(pivot *server, stop func(s *server)) {
 	const slow = 50 * time.Millisecond
 	others, key := f.except(pivot), fmt.Sprint("shift:", f.rand.Uint64())
@@ -54,8 +54,8 @@ func (f *injection) shiftQuorum(pivot *server, stop func(s *server)) {
 	}
 }
 
-// shiftQuorumAfterCrash picks a pivot that has just restarted with unsynced files in its cache. The
-// load before the crash makes it create log segments.
+// shiftQuorumAfterCrash picks a pivot that has just restarted with unsynced files in the page
+// cache. The load before the crash makes it create log segments.
 func shiftQuorumAfterCrash(f *injection) {
 	writes := 16
 	go func() {
@@ -82,7 +82,7 @@ func (c *cluster) fill(size int) bool {
 	return err == nil
 }
 
-// interruptElection crashes the master, isolates its successor at the moment of victory, and
+// interruptElection crashes the master, isolates its successor as soon as it wins the election, and
 // restarts the voters, which must then remember their votes.
 func interruptElection(f *injection) {
 	m := f.master()
@@ -132,7 +132,7 @@ func deposeMaster(f *injection) {
 		conns = nil
 	}
 	for _, conn := range conns {
-		_ = conn.Send("GET", key) // Read fails too
+		_ = conn.Send("GET", key) // if this fails, so does Read
 	}
 	time.Sleep(2 * f.plan.network)
 	m.resume()

@@ -88,8 +88,8 @@ func largePacketDrill(c *cluster, m *server) {
 	}
 }
 
-// slowElectionDrill makes a sync take more than the quarter of the election timeout that the
-// documentation recommends. An election needs several syncs, but must still succeed.
+// slowElectionDrill makes each sync exceed the recommended limit, a quarter of the election
+// timeout. An election needs several syncs, but must still succeed.
 func slowElectionDrill(c *cluster, m *server) {
 	const delay = 90 * time.Millisecond
 	for _, s := range c.servers {

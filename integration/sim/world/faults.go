@@ -89,8 +89,8 @@ func (f *injection) takeDown(stop func(s *server), servers ...*server) {
 // losePower drops either all unsynced writes or a random part of them.
 func (f *injection) losePower(s *server) { s.losePower(pick(f.rand, 0, 0, 0.5, 0.9)) }
 
-// duringSync waits until a victim is in the middle of a durable step, and returns nil if none
-// begins in time. Most syncs are log appends, so it usually waits for another kind.
+// duringSync returns a victim that is in the middle of a sync, or nil if no sync begins in time.
+// Most syncs are log appends, so it usually waits for another kind.
 func (f *injection) duringSync() *server {
 	s, found := f.victim(), make(chan struct{})
 	if s.disk.OnSync != nil {
@@ -294,9 +294,9 @@ var networkFaults = []*fault{
 	}},
 }
 
-// misclock applies a clock fault. Unless the plan allows wrong clocks, at most one node's clock is
-// wrong at a time, so that P4's time limits apply.
-func (f *injection) misclock(apply func(c *kernel.Clock) string) {
+// distortClocks applies a clock fault. Unless the plan allows wrong clocks, at most one node's
+// clock is wrong at a time, so that P4's time limits apply.
+func (f *injection) distortClocks(apply func(c *kernel.Clock) string) {
 	servers := []*server{f.victim()}
 	switch {
 	case f.wrongTime:
@@ -323,8 +323,9 @@ func (c *cluster) correctClocks() {
 	}
 }
 
-// needsWallClocks reports whether a majority has restarted and has yet to learn the cluster time.
-// It may then be recovered from only two wall clocks, so P4 requires both to be correct.
+// needsWallClocks reports whether fewer than a majority of the nodes know the cluster time, as
+// after a restart. Cluster time may then be derived from only two wall clocks, so P4 requires both
+// to be correct.
 func (c *cluster) needsWallClocks() bool {
 	known := 0
 	for _, s := range c.servers {
@@ -339,7 +340,7 @@ var clockFaults = []*fault{
 	{name: "clock jump", inject: func(f *injection) {
 		limit := pick(f.rand, 2*time.Second, time.Minute, time.Hour)
 		step := between(f.rand, -limit, limit)
-		f.misclock(func(c *kernel.Clock) string {
+		f.distortClocks(func(c *kernel.Clock) string {
 			c.SetWall(time.Now().Add(step))
 			return fmt.Sprint("by ", step)
 		})
@@ -349,7 +350,7 @@ var clockFaults = []*fault{
 		if f.plan.wrongClocks {
 			limit = 0.11 // leases assume that two clock rates differ by at most 25%
 		}
-		f.misclock(func(c *kernel.Clock) string {
+		f.distortClocks(func(c *kernel.Clock) string {
 			rate := 1 + pick(f.rand, -limit, limit)
 			c.SetRate(rate)
 			return fmt.Sprint("at rate ", rate)

@@ -28,8 +28,8 @@ const (
 )
 
 // write returns how long it took until some node acknowledged a write, or false if none did within
-// limit. It starts a new attempt on every node at short intervals, so that a node that does not
-// answer delays nothing.
+// limit. It starts a new attempt on every node at short intervals, so that an unresponsive node
+// does not delay the result.
 func (c *cluster) write(limit time.Duration, servers []*server) (time.Duration, bool) {
 	interval := limit / 40
 	start, done := clock.Mono(), make(chan struct{}, 1)
@@ -50,7 +50,7 @@ func (c *cluster) write(limit time.Duration, servers []*server) (time.Duration, 
 	return limit, false
 }
 
-// startMonitoring starts to compare the reported status with the truth.
+// startMonitoring starts periodic checks of the cluster time and the reported status.
 func (c *cluster) startMonitoring() {
 	c.stopMonitoring = c.newClientHost().Start(func() {
 		for {
@@ -97,7 +97,7 @@ func (c *cluster) checkStatus(s *server) {
 		switch i := slices.IndexFunc(st.Nodes, func(n status.Node) bool { return n.ID == m.ID }); {
 		case i < 0:
 		case m.silent() && m.silentSince < start:
-			c.Violation("status", fmt.Sprintf("%s reports %q, but %s has been silent since %v", s.ID, st.Verdict.Advice, m.ID, m.silentSince))
+			c.Violation("status", fmt.Sprintf("%s reports %q, but %s has been down or paused since %v", s.ID, st.Verdict.Advice, m.ID, m.silentSince))
 		case st.Nodes[i].Applied < applied:
 			c.Violation("status", fmt.Sprintf("%s reports %q, but %s lacks index %d, which was applied before %v", s.ID, st.Verdict.Advice, m.ID, applied, start))
 		}
@@ -135,7 +135,7 @@ func (c *cluster) checkRecovery() {
 }
 
 // adoptClusterTime sets the wall clocks to cluster time, which may have followed wrong clocks and
-// would take hours to return.
+// would take hours to converge to the true time.
 func (c *cluster) adoptClusterTime() error {
 	m := c.master()
 	if m == nil {
@@ -143,7 +143,7 @@ func (c *cluster) adoptClusterTime() error {
 	}
 	now := m.life.node.State().Time
 	if now == 0 {
-		return errors.New(m.ID + " does not know it")
+		return errors.New(m.ID + " does not know the cluster time")
 	}
 	for _, s := range c.servers {
 		s.host.Clock.SetWall(time.UnixMilli(now))

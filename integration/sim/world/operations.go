@@ -48,8 +48,8 @@ var operations = []*fault{
 	{name: "rolling upgrade", fits: func(p *plan) bool { return p.oldRelease }, inject: exclusive(upgrade)},
 }
 
-// exclusive wraps an operation that starts only from a complete cluster, and that ends when the
-// cluster is complete again.
+// exclusive wraps an operation that must not overlap with another such operation. It starts only if
+// every node is a ready voter, and ends when that is true again.
 func exclusive(operation func(f *injection)) func(f *injection) {
 	return func(f *injection) {
 		if f.changing || f.wrongTime && !f.plan.wrongClocks {
@@ -60,7 +60,7 @@ func exclusive(operation func(f *injection)) func(f *injection) {
 		if f.complete() == nil {
 			operation(f)
 			time.Sleep(2 * time.Second) // until status reflects the operation
-			f.eventually("the cluster to be complete after: "+f.name, f.complete)
+			f.eventually("every node to be a ready voter after: "+f.name, f.complete)
 		}
 	}
 }

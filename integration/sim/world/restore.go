@@ -65,8 +65,8 @@ func (s *server) committedTime() int64 {
 var restoredTimes = regexp.MustCompile(`(?s)log ends at (\S+Z)\..*Restored .* as of (\S+Z)\.`)
 
 // restore restores a new server to the given time, starts it and compares its keys with the model.
-// The source's entries up to the time committed, which is latest for a backup, are known to be in
-// the cluster's log.
+// The source's entries are known to be committed up to the time given by committed, which is latest
+// if the source is a backup.
 func (b *backups) restore(source string, at, committed int64) {
 	s, reach := b.spare.addServer(), committed
 	s.directives = []string{"peers " + s.ID + "=" + s.addr(raftPort)}
@@ -77,13 +77,13 @@ func (b *backups) restore(source string, at, committed int64) {
 	report, err := node.Restore(context.Background(), s.config(), s.logger(), target, false)
 	b.record("operator", fmt.Sprintf("restore of %s to %d", s.ID, at), fmt.Sprintf(": %q %v", report, err))
 	if err != nil {
-		b.explain(err, at, reach, committed == latest)
+		b.checkRestoreError(err, at, reach, committed == latest)
 		return
 	}
 	times := restoredTimes.FindStringSubmatch(report)
 	end, asOf := b.parseTime(times[1]), b.parseTime(times[2])
 	if asOf != min(at, end) || at != latest && end < at || at == latest && end < reach {
-		b.Violation("restore", fmt.Sprintf("the source should reach %s, but the restore of %s reports: %s", clock.FormatMilli(reach), s.ID, report))
+		b.Violation("restore", fmt.Sprintf("the source should extend to %s, but the restore of %s reports: %s", clock.FormatMilli(reach), s.ID, report))
 	}
 	s.losePower(0) // the new directory must be durable
 	s.release()
@@ -114,9 +114,9 @@ func (b *backups) parseTime(text string) int64 {
 	return t.UnixMilli()
 }
 
-// explain reports a violation unless the documentation allows a restore to fail with err. The
-// source is known to reach the given time, unless that is 0.
-func (b *backups) explain(err error, at, reach int64, fromBackup bool) {
+// checkRestoreError reports a violation unless the documentation allows a restore to fail with err.
+// The source is known to extend to the time reach, unless that is 0.
+func (b *backups) checkRestoreError(err error, at, reach int64, fromBackup bool) {
 	for _, e := range []struct {
 		text    string
 		allowed bool
@@ -137,7 +137,7 @@ func (b *backups) explain(err error, at, reach int64, fromBackup bool) {
 			return
 		}
 	}
-	b.Violation("restore", fmt.Sprintf("the source should reach %d, but a restore to %d failed: %v", reach, at, err))
+	b.Violation("restore", fmt.Sprintf("the source should extend to %d, but a restore to %d failed: %v", reach, at, err))
 }
 
 // expired reports whether backup-keep, which counts back from the newest backup, may exclude a

@@ -246,7 +246,7 @@ func (c *cluster) keys() (map[string]string, error) {
 			}
 			fields := []string{values[len(reads)].String()}
 			for i, read := range reads {
-				if values[i].Err() == nil { // the others are for another type
+				if values[i].Err() == nil { // the other reads fail with WRONGTYPE
 					fields = append(fields, dice.Normalize(read, values[i]))
 				}
 			}

@@ -45,7 +45,7 @@ var stoppedReplication = procedure("replication stopped", func(f *injection, p *
 var forcedPromotion = procedure("forced promotion", func(f *injection, p *pair) {
 	lost, survivor := p.primary, p.standby
 	if f.rand.IntN(4) == 0 && p.promote(survivor) == nil {
-		lost, survivor = survivor, lost // which is still fenced
+		lost, survivor = survivor, lost // the survivor is the old primary, which is still fenced
 		time.Sleep(f.duration / 2)
 	}
 	restore := p.lose(f, lost)

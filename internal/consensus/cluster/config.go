@@ -111,7 +111,7 @@ type LogConfig struct {
 	MaxEntryBytes int64  // maximum command size; default 32 MiB, at most 60 MiB
 	SnapshotBytes int64  // log growth that triggers a snapshot; default 512 MiB
 	TrailingBytes int64  // log size retained after a snapshot for slow followers; default 128 MiB
-	SegmentBytes  int    // size of a log file; default 32 MiB
+	SegmentBytes  int    // size of a log segment; default 32 MiB, or less on a small volume
 	// Retention is how long old snapshots and log entries are retained for point-in-time recovery,
 	// if free space allows. If it is 0, the node retains only what it needs to run.
 	Retention time.Duration

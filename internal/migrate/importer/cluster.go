@@ -185,7 +185,7 @@ func (x *exchanger) poll(ctx context.Context, peer ownership.Peer) *contact {
 	return c
 }
 
-// findMaster tries the last known master, and then all nodes. That includes the master again,
+// findMaster tries the last known master, and then all nodes. The master gets a second attempt
 // because it closes new connections at the moment it is fenced. If peer.ID is empty, any cluster is
 // accepted. The caller must close the answer's client.
 func (x *exchanger) findMaster(ctx context.Context, peer ownership.Peer) (*answer, ownership.Reach, error) {

@@ -57,7 +57,7 @@ func (m *Importer) Problem() string {
 		return *text
 	}
 	if s.Phase == ownership.Primary && s.Peer.Kind == ownership.Holdfast && m.exchanger.recent() == nil {
-		return "the master has not heard from the other cluster yet" // its first round is still to come
+		return "the master has not heard from the other cluster yet" // it may not have polled yet
 	}
 	if err := m.replicator.Problem(); err != nil && s.Replicating() && m.progress().Halted == "" {
 		return oneLine(err)

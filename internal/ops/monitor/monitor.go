@@ -88,7 +88,7 @@ type Monitor struct {
 	}
 	masters atomic.Pointer[[]status.Change] // recent masters, newest first
 	outage  atomic.Pointer[outageReason]
-	lagging atomic.Bool // see lag
+	lagging atomic.Bool // the node trails its peers by more than maxLag
 
 	// Owned by the goroutine that calls Refresh.
 	absence absence

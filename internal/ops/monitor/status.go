@@ -31,8 +31,9 @@ type response struct {
 	Replica   bool // the node is not acting as the master
 }
 
-// lacksPeerProblems reports whether the cluster has a peer about which the node knows too little.
-// This applies to the presumed master during a change of master.
+// lacksPeerProblems reports whether r may omit problems with the peer cluster, which only the
+// master detects. This happens if the presumed master has just stepped down or has yet to take
+// over.
 func (r *response) lacksPeerProblems() bool {
 	return r.Replica && r.Ownership != nil && r.Ownership.Peer.Kind != ""
 }

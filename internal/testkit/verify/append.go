@@ -83,7 +83,7 @@ func (t appendTxn) send(c *Client, prefix string) Result {
 	return c.Do(append(script, elements...)...)
 }
 
-// countDoubts counts how the writes with an unknown outcome turned out.
+// countDoubts counts the writes in doubt that did and did not take effect.
 func (h *appendHistory) countDoubts(count func(name string)) {
 	for _, t := range h.txns {
 		if t.Outcome != testkit.Unknown || t.readOnly() {

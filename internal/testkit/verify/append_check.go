@@ -41,7 +41,7 @@ func (t appendTxn) String() string {
 
 // appendHistory holds transactions and the lists that resulted from them.
 type appendHistory struct {
-	txns   []appendTxn // those of each connection in order
+	txns   []appendTxn // in order within each connection
 	final  [][]string
 	writer map[appendOp]int // index in txns
 }
@@ -64,7 +64,8 @@ func newAppendHistory(txns []appendTxn, final []testkit.Reply) *appendHistory {
 // position returns the index of the element of op in its final list, or -1 if it is missing.
 func (h *appendHistory) position(op appendOp) int { return slices.Index(h.final[op.list], op.element) }
 
-// appended returns how many of the elements of t are present in the final lists, and how many not.
+// appended returns how many of t's elements are present in the final lists and how many are
+// missing.
 func (h *appendHistory) appended(t appendTxn) (present, missing int) {
 	for _, op := range t.ops {
 		switch {

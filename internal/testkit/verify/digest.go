@@ -93,7 +93,7 @@ func checkDigests(states []nodeDigest) error {
 		case s.verdict == "differ":
 			return fmt.Errorf("%s found a digest mismatch at its last checkpoint", s.node)
 		case s.index != states[0].index:
-			return fmt.Errorf("the nodes do not reach the same log index: %v", states)
+			return fmt.Errorf("the nodes have not reached the same log index: %v", states)
 		case s.digest != states[0].digest:
 			return fmt.Errorf("the digests differ: %v", states)
 		}

@@ -29,7 +29,7 @@ type eventsWorkload struct {
 	streams []*messageStream
 }
 
-// sentMessage is a message that enters the log during its period, depending on its outcome.
+// sentMessage is a message that enters the log either during its period or not at all.
 type sentMessage struct {
 	id      string
 	outcome testkit.Outcome
@@ -197,8 +197,8 @@ func (s *messageStream) drain() bool {
 	return false
 }
 
-// checkDeliveries returns the messages that a stream should not contain, contains twice or out of
-// real-time order, or lacks.
+// checkDeliveries returns the messages that are unexpected, duplicated, out of real-time order or
+// missing in a stream.
 func checkDeliveries(sent []sentMessage, streams []*messageStream) (anomalies []string) {
 	byID := make(map[string]*sentMessage, len(sent))
 	for i := range sent {

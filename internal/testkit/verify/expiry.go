@@ -17,7 +17,7 @@ const (
 	// masterExpiryMargin and replicaExpiryMargin are the tolerances that P4 allows.
 	masterExpiryMargin  = 250 * time.Millisecond
 	replicaExpiryMargin = time.Second
-	// noExpiry is the TTL of a persistent item. It is small enough to add to.
+	// noExpiry is the TTL of a persistent item. Adding a time to it cannot overflow.
 	noExpiry = time.Duration(math.MaxInt64 / 4)
 	// expirySlots is the number of items at any time. Those in even slots are keys, and the others
 	// are fields of one hash.
@@ -394,7 +394,7 @@ func (it *expiringItem) checkTiming(t *Target, s *sighting) error {
 	case s.present && s.start > latest+s.margin+t.Slack:
 		return fmt.Errorf("was still present on %s at %v, at least %v late", s.source, s.period, s.start-latest)
 	case !s.present && s.end < earliest-masterExpiryMargin-t.Slack:
-		return fmt.Errorf("was gone early on %s at %v", s.source, s.period)
+		return fmt.Errorf("expired early on %s at %v", s.source, s.period)
 	}
 	return nil
 }

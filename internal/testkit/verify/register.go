@@ -25,7 +25,7 @@ var registerKinds = []registerKind{
 }
 
 // registerWorkload checks that commands on a single key are linearizable (P1, P2 and P5). Each
-// round uses one key, of the next kind.
+// round uses one key, and the rounds cycle through the kinds.
 type registerWorkload struct {
 	keyRounds[registerOp]
 	serial atomic.Int64

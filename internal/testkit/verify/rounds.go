@@ -33,9 +33,9 @@ type keyRound[Op roundOp] struct {
 	lastUse time.Duration
 }
 
-// keyRounds splits the history of a workload into rounds, which bounds both the data set and the
-// cost of a check. Nothing is lost by checking rounds separately, because a history is
-// linearizable if it is linearizable for each of several disjoint sets of keys.
+// keyRounds splits the history of a workload into rounds, which bounds both the dataset and the
+// cost of a check. Nothing is lost by checking rounds separately, because a history is linearizable
+// if it is linearizable for each of several disjoint sets of keys.
 type keyRounds[Op roundOp] struct {
 	maxOps    int // per round
 	maxDoubts int // per round; relevant only to workloads that pass writes to begin

@@ -201,7 +201,7 @@ func (w *usersWorkload) Check(e *Env) {
 				answered = answered || a.master && (a.denied() || a.write.Type == '+')
 			}
 			if !answered {
-				return fmt.Errorf("no master answers an attempt to log in as %s", u.name)
+				return fmt.Errorf("no master responded to an attempt to log in as %s", u.name)
 			}
 		}
 		return nil
