@@ -5,6 +5,7 @@ package world
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 )
 
@@ -18,7 +19,8 @@ func newElections() elections { return elections{map[string]*server{}, make(chan
 
 // observe checks that no term has two winners, on which Raft's other guarantees depend.
 func (s *server) observe(r *slog.Record) {
-	if r.Message != "raft: election won" {
+	// Each restored server forms a cluster of its own, which is not among the world's.
+	if r.Message != "raft: election won" || !slices.Contains(s.cluster.clusters, s.cluster) {
 		return
 	}
 	e := &s.cluster.elections

@@ -66,6 +66,7 @@ var rarePaths = [][2]string{
 	{"raft: election won", "election won"},
 	{"raft: clearing log suffix", "conflicting log entries truncated"},
 	{"snapshot created", "snapshot taken"},
+	{"raft: installing snapshot on", "snapshot sent to a follower"},
 	{"raft: Installed remote snapshot", "snapshot installed from the master"},
 	{"completing interrupted snapshot", "snapshot install completed after a crash"},
 	{"member returned with an empty disk", "wiped member re-added"},
