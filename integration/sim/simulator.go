@@ -117,7 +117,7 @@ func sequence(first, count uint64) []trial {
 }
 
 // search runs trials on all CPUs and yields the results in order, until ctx is canceled. If twice
-// is set, it runs each trial again and reports a difference as a violation.
+// is set, it replays each trial with a timeline and reports a difference as a violation.
 func (s *simulator) search(ctx context.Context, trials []trial, twice bool) iter.Seq[report.Run] {
 	return func(yield func(report.Run) bool) {
 		var workers sync.WaitGroup
@@ -148,7 +148,7 @@ func (s *simulator) search(ctx context.Context, trials []trial, twice bool) iter
 func (s *simulator) runChecked(ctx context.Context, t trial, twice bool) report.Run {
 	r := s.run(ctx, t, "")
 	if twice {
-		if again := s.run(ctx, t, ""); again.Trace != r.Trace {
+		if again := s.run(ctx, t, os.DevNull); again.Trace != r.Trace {
 			r.Guarantee, r.Violation = "determinism", fmt.Sprintf("the traces are %016x and %016x", r.Trace, again.Trace)
 		}
 	}

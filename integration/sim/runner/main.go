@@ -9,6 +9,7 @@ import (
 	"log"
 	"os"
 	"runtime/debug"
+	"syscall"
 
 	"github.com/spf13/pflag"
 
@@ -33,6 +34,7 @@ func main() {
 		opts.Timeline = f
 	}
 	debug.SetGCPercent(400)
+	syscall.Umask(0o022) // a node does extra work for each file that other users can read
 	world.Run(opts, func(r report.Run) {
 		must(out.Encode(r))
 		os.Exit(0)
