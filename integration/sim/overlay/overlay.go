@@ -26,23 +26,33 @@ const goRelease = "go1.26"
 // ErrUnsupported means that the overlay does not fit the installed Go version.
 var ErrUnsupported = errors.New("the simulator supports only " + goRelease + " on Linux")
 
-// Build compiles the main package pkg to the file out, and leaves its temporary files beside it. If
-// patch is not empty, it names a diff in Git's format that is applied to a copy of the module's
-// source files first. Build must run inside the module.
+// Build compiles the main package pkg to the file out. If patch is not empty, it names a diff in
+// Git's format that is applied to a copy of the module's source files first. Build must run inside
+// the module.
 func Build(ctx context.Context, pkg, patch, out string) error {
 	env, err := run(ctx, "", "go", "env", "GOVERSION", "GOOS", "GOROOT", "GOMOD")
 	if err != nil {
 		return err
 	}
-	version, system, goroot, module := env[0], env[1], env[2], filepath.Dir(env[3])
+	version, system, module := env[0], env[1], filepath.Dir(env[3])
 	if !strings.HasPrefix(version+".", goRelease+".") || system != "linux" {
-		return fmt.Errorf("%w, not %s on %s; set GOTOOLCHAIN=%s.0 or later", ErrUnsupported, version, system, goRelease)
+		return fmt.Errorf("%w, not %s on %s", ErrUnsupported, version, system)
+	}
+	dir, err := os.MkdirTemp("", "holdfast-overlay-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	// The go command refuses to replace files in the module cache, which is where it keeps the
+	// toolchains that it downloads. A link hides the location.
+	goroot := filepath.Join(dir, "goroot")
+	if err := os.Symlink(env[2], goroot); err != nil {
+		return err
 	}
 	files, err := editLibrary(filepath.Join(goroot, "src"))
 	if err != nil {
 		return err
 	}
-	dir := out + ".overlay"
 	replacements := map[string]string{}
 	for path, text := range files {
 		replacements[path] = filepath.Join(dir, path)
@@ -51,12 +61,13 @@ func Build(ctx context.Context, pkg, patch, out string) error {
 	if patch != "" {
 		err = errors.Join(err, applyPatch(ctx, patch, module, dir, replacements))
 	}
-	index, _ := json.Marshal(map[string]any{"Replace": replacements}) // strings cannot fail
-	if err := errors.Join(err, writeFile(out+".json", index)); err != nil {
+	index := filepath.Join(dir, "overlay.json")
+	text, _ := json.Marshal(map[string]any{"Replace": replacements}) // strings cannot fail
+	if err := errors.Join(err, writeFile(index, text)); err != nil {
 		return err
 	}
-	_, err = run(ctx, module, "go", "build", "-trimpath", "-pgo=off", "-buildvcs=false",
-		"-tags", "simulation,level2", "-overlay", out+".json", "-o", out, pkg)
+	_, err = run(ctx, module, "env", "GOROOT="+goroot, "GOTOOLCHAIN=local", "CGO_ENABLED=0", filepath.Join(goroot, "bin/go"),
+		"build", "-trimpath", "-pgo=off", "-buildvcs=false", "-tags", "simulation,level2", "-overlay", index, "-o", out, pkg)
 	return err
 }
 
@@ -118,10 +129,10 @@ func writeFile(path string, data []byte) error {
 func run(ctx context.Context, dir, name string, args ...string) ([]string, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	var stderr strings.Builder
-	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "CGO_ENABLED=0"), &stderr
+	cmd.Dir, cmd.Stderr = dir, &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("%s %s: %w\n%s", name, args[0], err, stderr.String())
+		return nil, fmt.Errorf("%v: %w\n%s", cmd, err, stderr.String())
 	}
 	return strings.Split(strings.TrimSpace(string(out)), "\n"), nil
 }
