@@ -1,5 +1,3 @@
-//go:build linux
-
 // Sim searches for defects by deterministic simulation. Each seed describes a cluster, workloads
 // and a schedule of faults, and runs in a process of its own. See docs/testing.md.
 package main
