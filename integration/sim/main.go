@@ -127,6 +127,9 @@ func (o *options) killMutant(ctx context.Context, patch string) (string, error) 
 	defer s.close()
 	first := max(o.first, 1)
 	for r := range s.search(ctx, sequence(first, o.seeds), false) {
+		if r.Guarantee == "simulator" {
+			return "", errors.New(r.Violation)
+		}
 		if r.Guarantee != "" {
 			text, _, _ := strings.Cut(r.Violation, "\n")
 			return fmt.Sprintf("caught after %3d seeds  %s: %s", r.Seed-first+1, r.Guarantee, text), nil

@@ -28,6 +28,9 @@ const (
 	// runTimeout ends a run in which a goroutine spins and thus keeps simulated time from
 	// advancing.
 	runTimeout = 5 * time.Minute
+
+	diskDir  = "/dev/shm" // holds the files of the simulated disks
+	runBytes = 32 << 20   // the space there that is set aside for each run
 )
 
 // simulator runs seeds. It is safe for concurrent use.
@@ -82,7 +85,7 @@ func (s *simulator) run(ctx context.Context, t trial, timeline string) report.Ru
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
 	// The path has a fixed length because it can appear in messages between nodes.
-	dir := fmt.Sprintf("/dev/shm/holdfast-sim-%016x", rand.Uint64())
+	dir := fmt.Sprintf("%s/holdfast-sim-%016x", diskDir, rand.Uint64())
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return report.Run{Seed: t.seed, Guarantee: "simulator", Violation: err.Error()}
 	}
@@ -114,7 +117,17 @@ func sequence(first, count uint64) []trial {
 	return trials
 }
 
-// search runs trials on all CPUs and yields the results in order, until ctx is canceled. If twice
+// parallelRuns returns the number of CPUs, or fewer if the runs would fill diskDir, which holds
+// only 64 MiB in a container by default.
+func parallelRuns() int {
+	var st syscall.Statfs_t
+	if syscall.Statfs(diskDir, &st) != nil {
+		return 1 // the run reports the error
+	}
+	return max(1, min(runtime.GOMAXPROCS(0), int(st.Bavail*uint64(st.Bsize)/runBytes)))
+}
+
+// search runs trials in parallel and yields the results in order, until ctx is canceled. If twice
 // is set, it replays each trial with a timeline and reports a difference as a violation.
 func (s *simulator) search(ctx context.Context, trials []trial, twice bool) iter.Seq[report.Run] {
 	return func(yield func(report.Run) bool) {
@@ -128,7 +141,7 @@ func (s *simulator) search(ctx context.Context, trials []trial, twice bool) iter
 			results[i] = make(chan report.Run, 1)
 		}
 		close(jobs)
-		for range runtime.GOMAXPROCS(0) {
+		for range parallelRuns() {
 			workers.Go(func() {
 				for i := range jobs {
 					results[i] <- s.runChecked(ctx, trials[i], twice)
