@@ -50,7 +50,7 @@ func (m *Monitor) Refresh(_, cur *failover.State) {
 	now := m.cfg.Clock.Boot()
 	m.trackMaster(&cur.View)
 	m.absence.observe(&cur.View, now, m.cfg.Timings.delays)
-	m.lagging.Store(m.lag.observe(&cur.View, m.cfg.FSM.Applied(), now) > maxLag)
+	m.lagging.Store(m.lag.observe(&cur.View, m.cfg.FSM.Applied(), now))
 	if cur.MasterlessSince != 0 {
 		m.warn(&cur.View, now-cur.MasterlessSince)
 	}
@@ -64,20 +64,24 @@ const maxLag = 2 * time.Second
 type lag struct {
 	target uint64        // a log index that a peer has applied
 	since  time.Duration // clock.Boot time at which the target was set
+	late   bool
 }
 
-// observe returns how long the node has been short of its target, and sets a new target once the
-// node has reached the previous one.
-func (l *lag) observe(v *cluster.View, applied uint64, now time.Duration) time.Duration {
-	if applied >= l.target {
-		l.since = now
-		for i := range v.Peers {
-			if p := &v.Peers[i]; p.Contact {
-				l.target = max(l.target, p.Applied)
-			}
+// observe reports whether the node is lagging, and sets a new target once it has reached the
+// previous one. A node that has missed a target lags until it meets one in time or draws level.
+func (l *lag) observe(v *cluster.View, applied uint64, now time.Duration) bool {
+	overdue := now-l.since > maxLag
+	if applied < l.target {
+		l.late = l.late || overdue
+		return l.late
+	}
+	for i := range v.Peers {
+		if p := &v.Peers[i]; p.Contact {
+			l.target = max(l.target, p.Applied)
 		}
 	}
-	return now - l.since
+	l.since, l.late = now, l.late && overdue && applied < l.target
+	return l.late
 }
 
 // trackMaster records a new master, along with the reason it gave for its promotion.

@@ -41,19 +41,22 @@ func TestSilentPeerIsUnchecked(t *testing.T) {
 	}
 }
 
-// A node lags only while it fails to reach an index that a peer has applied. Being slightly behind
-// peers that keep advancing is not lag.
-func TestLagGrowsOnlyWithoutProgress(t *testing.T) {
+// A node lags if it takes too long to reach an index that a peer has applied, and for as long as it
+// stays that far behind. Being slightly behind peers that keep advancing is not lag.
+func TestLagLastsUntilTheNodeKeepsUp(t *testing.T) {
 	var l lag
 	for i, step := range []struct {
 		own, peer uint64
-		want      time.Duration
+		want      bool
 	}{
-		{5, 5, 0}, {5, 9, 0}, {9, 12, 0}, {12, 15, 0}, {12, 20, time.Second}, {14, 20, 2 * time.Second}, {15, 20, 0},
+		{5, 5, false}, {5, 9, false}, {9, 12, false}, {12, 15, false}, // slightly behind
+		{12, 20, false}, {13, 30, false}, {14, 40, true}, // too slow
+		{15, 50, true}, {30, 60, true}, {50, 70, false}, // reaches one target late, and the next in time
+		{50, 70, false}, {50, 70, false}, {50, 70, true}, {70, 70, false}, // stalls, then draws level
 	} {
 		v := cluster.View{Peers: []cluster.PeerView{{Contact: true, Applied: step.peer}, {Applied: 100}}}
 		if got := l.observe(&v, step.own, time.Duration(i)*time.Second); got != step.want {
-			t.Errorf("step %d: lag is %v, want %v", i, got, step.want)
+			t.Errorf("step %d: lagging is %t, want %t", i, got, step.want)
 		}
 	}
 }
