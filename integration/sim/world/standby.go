@@ -162,7 +162,11 @@ func (p *pair) repair() error {
 	status := map[*cluster]standbyStatus{p.primary: p.primary.standbyStatus(), p.standby: p.standby.standbyStatus()}
 	if !p.primary.hasAddress(status[p.standby]["peer"]) || !p.standby.hasAddress(status[p.primary]["peer"]) {
 		// A cluster may have replaced all its nodes without its peer learning of it.
-		return errors.Join(errors.New("the clusters do not know each other's addresses"), p.follow(p.standby))
+		follower := p.standby
+		if status[follower].in(ownership.Primary) { // it has been promoted
+			follower = p.primary
+		}
+		return errors.Join(errors.New("the clusters do not know each other's addresses"), p.follow(follower))
 	}
 	var err error
 	for _, c := range p.clusters {
