@@ -160,8 +160,8 @@ func (p *pair) operate(procedure func()) {
 // the guide prescribes, wherever a procedure was interrupted.
 func (p *pair) repair() error {
 	status := map[*cluster]standbyStatus{p.primary: p.primary.standbyStatus(), p.standby: p.standby.standbyStatus()}
-	if !p.primary.hasAddress(status[p.standby]["peer"]) || !p.standby.hasAddress(status[p.primary]["peer"]) {
-		// A cluster may have replaced all its nodes without its peer learning of it.
+	if !p.primary.hasAddress(status[p.standby]["peer"]) && !p.standby.hasAddress(status[p.primary]["peer"]) {
+		// Each cluster may have replaced all its nodes without the other one learning of it.
 		follower := p.standby
 		if status[follower].in(ownership.Primary) { // it has been promoted
 			follower = p.primary

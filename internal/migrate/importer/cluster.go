@@ -89,6 +89,16 @@ func (in *message) sender() ownership.Peer {
 	return ownership.Peer{Kind: ownership.Holdfast, ID: in.Cluster, Addr: in.Nodes[0], Nodes: ownership.ListOf(in.Nodes...)}
 }
 
+// mergeNodes appends the sender's addresses that are missing from nodes.
+func (in *message) mergeNodes(nodes []string) []string {
+	for _, addr := range in.Nodes {
+		if !slices.Contains(nodes, addr) {
+			nodes = append(nodes, addr)
+		}
+	}
+	return nodes
+}
+
 // parseMessage decodes a message, and records it for recent if it concerns this cluster. A former
 // standby keeps sending messages, which must not be mistaken for those of its successor.
 func (x *exchanger) parseMessage(text []byte) (*message, error) {
@@ -169,12 +179,7 @@ func (x *exchanger) poll(ctx context.Context, peer ownership.Peer) *contact {
 	if err != nil {
 		return c
 	}
-	nodes := peer.Nodes.Elements()
-	for _, addr := range a.Nodes {
-		if !slices.Contains(nodes, addr) {
-			nodes = append(nodes, addr)
-		}
-	}
+	nodes := a.mergeNodes(peer.Nodes.Elements())
 	c.peer.ID, c.peer.Addr = a.Cluster, a.addr
 	c.peer.Nodes = ownership.ListOf(nodes[max(0, len(nodes)-adminapi.MaxNodes):]...)
 	self := x.m.cfg.Cluster.ID()
@@ -185,7 +190,7 @@ func (x *exchanger) poll(ctx context.Context, peer ownership.Peer) *contact {
 	return c
 }
 
-// findMaster tries the last known master, and then all nodes. The master gets a second attempt
+// findMaster tries the last known master, and then all nodes. That includes the master again,
 // because it closes new connections at the moment it is fenced. If peer.ID is empty, any cluster is
 // accepted. The caller must close the answer's client.
 func (x *exchanger) findMaster(ctx context.Context, peer ownership.Peer) (*answer, ownership.Reach, error) {
@@ -194,6 +199,9 @@ func (x *exchanger) findMaster(ctx context.Context, peer ownership.Peer) (*answe
 		return first, ownership.Reached, nil
 	}
 	nodes := peer.Nodes.Elements()
+	if in := x.recent(); in != nil && in.Cluster == peer.ID { // the recorded nodes may all have been replaced
+		nodes = in.mergeNodes(nodes)
+	}
 	answers := make([]*answer, len(nodes))
 	errs := parallel(len(nodes), func(i int) (err error) {
 		answers[i], err = x.askNode(ctx, nodes[i], peer.ID)

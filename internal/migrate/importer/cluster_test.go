@@ -70,8 +70,9 @@ func TestPeerNodesArePolledConcurrently(t *testing.T) {
 	})
 }
 
-// The last known master gets a second attempt, because it may be the peer's only node.
-func TestLastKnownMasterIsPolledTwice(t *testing.T) {
+// A peer whose nodes have all been replaced is found again through the messages that it sends. The
+// last known master gets a second attempt, because it may be the peer's only node.
+func TestPeerIsPolledAtItsNewAddresses(t *testing.T) {
 	var dialed []string
 	var mu sync.Mutex
 	refuse := func(_ context.Context, _, addr string) (net.Conn, error) {
@@ -84,8 +85,10 @@ func TestLastKnownMasterIsPolledTwice(t *testing.T) {
 		Cluster: namedCluster{}, Clock: clock.System{},
 		Server: func(addr string) *psyncclient.Server { return &psyncclient.Server{Addr: addr, Dial: refuse} },
 	}}}
+	x.heard.Store(&message{Cluster: "b", Nodes: []string{"new:1"}, received: x.m.cfg.Clock.Boot()})
 	x.poll(t.Context(), ownership.Peer{ID: "b", Addr: "old:1", Nodes: "old:1"})
-	if want := []string{"old:1", "old:1"}; !slices.Equal(dialed, want) {
+	slices.Sort(dialed)
+	if want := []string{"new:1", "old:1", "old:1"}; !slices.Equal(dialed, want) {
 		t.Errorf("dialed %q, want %q", dialed, want)
 	}
 }
