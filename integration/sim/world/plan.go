@@ -82,7 +82,7 @@ func newPlan(seed uint64) *plan {
 			encrypted:     r.IntN(5) == 0,
 			oldRelease:    r.IntN(4) == 0,
 		},
-		duration:    between(r, 90*time.Second, 4*time.Minute),
+		duration:    between(r, 100*time.Second, 270*time.Second),
 		think:       pick(r, 100*ms, 300*ms, 300*ms, 1000*ms),
 		network:     pick(r, ms/10, ms/2, 4*ms),
 		sync:        pick(r, ms/5, 2*ms, 10*ms),
