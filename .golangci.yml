@@ -111,7 +111,7 @@ linters:
       # Tests with real processes measure real time and poll with a deadline.
       - {path: '(integration|internal/testkit)/', linters: [forbidigo], text: 'clock|condition|logger'}
       # The testkit functions that they call use timeouts instead of contexts.
-      - {path: 'integration/bench/|internal/testkit/verify/', linters: [contextcheck]}
+      - {path: 'integration/(bench|sim/world)/|internal/testkit/verify/', linters: [contextcheck]}
       # Subtests that share a cluster run sequentially, in parallel with other tests.
       - {path: 'integration/', linters: [tparallel]}
 formatters:

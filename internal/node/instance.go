@@ -42,7 +42,7 @@ type Config struct {
 	Supervisor string
 	// Clock replaces the system clock in tests.
 	Clock clock.Clock
-	// TuneLog, if not nil, adjusts the Raft log's settings. The simulator lowers the size thresholds.
+	// TuneLog, if not nil, adjusts the Raft log's settings. The simulator lowers its thresholds.
 	TuneLog func(*cluster.LogConfig)
 	// Harness is nil unless package holdfasttest runs the node, which must then be ephemeral.
 	Harness *Harness
