@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -39,7 +40,13 @@ func (r Result) precedes(next Result) bool { return r.Outcome == testkit.Done &&
 // multiExec sends commands between MULTI and EXEC and returns the result of EXEC.
 func (c *Client) multiExec(commands ...[]string) Result {
 	results := c.Pipeline(slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}})...)
-	return results[len(results)-1]
+	r := results[len(results)-1]
+	// If the cluster is fenced just before EXEC, each read of a read-only transaction fails.
+	succeeded := func(reply testkit.Reply) bool { return !bytes.HasPrefix(reply.Text, []byte("MASTERDOWN")) }
+	if len(r.Elems) > 0 && !slices.ContainsFunc(r.Elems, succeeded) {
+		r.Outcome = testkit.Rejected
+	}
+	return r
 }
 
 // readLatest executes reads in a transaction that also contains a write, so that the replies are
