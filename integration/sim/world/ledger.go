@@ -81,7 +81,7 @@ func (l *ledger) write(ctx context.Context, c *cluster) {
 	if m == nil {
 		return
 	}
-	conn, err := c.target.Dial(m.Data) //nolint:contextcheck // has its own timeout
+	conn, err := c.target.Dial(m.Data)
 	if err != nil {
 		return
 	}

@@ -57,8 +57,6 @@ func eval(script string, keys []string, args ...string) []string {
 }
 
 // run makes changes until ctx is canceled.
-//
-//nolint:contextcheck // commands time out on their own
 func (m *model) run(ctx context.Context) {
 	client := m.Client(0)
 	defer client.Close()

@@ -246,7 +246,7 @@ type restoreClient struct{ *cluster }
 
 func (c restoreClient) ReadLog(_ context.Context, from uint64) (pitr.LogPart, error) {
 	if m := c.master(); m != nil {
-		return m.readLog(from) //nolint:contextcheck // queries time out on their own
+		return m.readLog(from)
 	}
 	return pitr.LogPart{}, errNoMaster
 }
@@ -257,7 +257,7 @@ func (c restoreClient) Send(_ context.Context, commands []raftfsm.KeyCommand) (r
 		for _, arg := range command.Args {
 			args = append(args, string(arg))
 		}
-		switch reply, err := c.queryMaster(args...); { //nolint:contextcheck // as above
+		switch reply, err := c.queryMaster(args...); {
 		case reply.Type == '-':
 			replies = append(replies, resp.Err(resp.Error(reply.Text)))
 		case err != nil:
