@@ -81,10 +81,10 @@ func (c *change) promote(ctx context.Context, id string) error {
 	m, member := find(c.members, id)
 	p := c.roster.peer(id)
 	switch {
+	case member && m.Voter: // includes this node, which has no peer entry
+		return fmt.Errorf("%s is already a voter", id)
 	case !member || p == nil:
 		return fmt.Errorf("%s is not a member", id)
-	case m.Voter:
-		return fmt.Errorf("%s is already a voter", id)
 	}
 	if !p.caughtUp() {
 		return fmt.Errorf("%s %w", id, errLagging)

@@ -173,6 +173,7 @@ func TestChangesPreserveQuorum(t *testing.T) {
 		expectError("not in host:port format", l.node.Membership().Add(ctx, "n9", "nowhere"))
 		expectError("invalid node ID", l.node.Membership().Add(ctx, "-", freeAddr(t)))
 		expectError("is not a member", l.node.Membership().Replace(ctx, "n9", rest[0].id))
+		expectError("is already a voter", l.node.Membership().Promote(ctx, l.id))
 		c.kill(rest[1].id)
 		c.eventually("the failure is detected", func() bool {
 			for _, p := range l.node.View().Peers {
