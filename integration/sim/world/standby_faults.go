@@ -20,7 +20,7 @@ const (
 	fencingLimit = 10 * time.Second
 )
 
-// procedure returns a fault that the operator of the pair carries out.
+// procedure wraps an operator procedure, such as a promotion, as a fault.
 func procedure(name string, steps func(f *injection, p *pair)) *fault {
 	return &fault{name: name, inject: func(f *injection) { f.pair.operate(func() { steps(f, f.pair) }) }}
 }
