@@ -115,7 +115,7 @@ func deposeMaster(f *injection) {
 	}
 	var conns []*testkit.Client
 	for range readers {
-		if conn := m.dialAsMaster(); conn != nil {
+		if conn, err := f.target.DialMaster(m.Data); err == nil {
 			defer conn.Close()
 			conns = append(conns, conn)
 		}
@@ -142,19 +142,6 @@ func deposeMaster(f *injection) {
 		}
 		f.Count("check: read on a deposed master")
 	}
-}
-
-// dialAsMaster returns a connection on which s has reported itself as the master, or nil.
-func (s *server) dialAsMaster() *testkit.Client {
-	conn, err := s.cluster.target.Dial(s.Data)
-	if err != nil {
-		return nil
-	}
-	if role, err := conn.Do("ROLE"); err != nil || string(role.Elems[0].Text) != "master" {
-		conn.Close()
-		return nil
-	}
-	return conn
 }
 
 // leaveBehind cuts a replica off until the master has compacted the entries that it lacks. Its

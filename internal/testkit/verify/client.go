@@ -78,7 +78,12 @@ func (c *Client) connect() (*testkit.Client, error) {
 	if err != nil || len(reply.Elems) != 2 {
 		return nil, fmt.Errorf("%s knows no master: %v %w", node.ID, reply, err)
 	}
-	conn, err := c.env.Dial(net.JoinHostPort(string(reply.Elems[0].Text), string(reply.Elems[1].Text)))
+	return c.env.DialMaster(net.JoinHostPort(string(reply.Elems[0].Text), string(reply.Elems[1].Text)))
+}
+
+// DialMaster is like Dial for a data port, but fails unless the node reports itself as the master.
+func (t *Target) DialMaster(addr string) (*testkit.Client, error) {
+	conn, err := t.Dial(addr)
 	if err != nil {
 		return nil, err
 	}
