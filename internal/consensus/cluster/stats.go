@@ -31,6 +31,7 @@ type DiskStats struct {
 	Free    int64 // free bytes, excluding the reserve; 0 if not monitored
 	Low     bool
 	Reserve bool // the reserve file exists
+	Hung    bool // a log append has been blocked for seconds
 	// SlowSync is the last sync's duration if the last few syncs were all slow, and 0 otherwise.
 	// If an append is hung, it is the age of that append.
 	SlowSync time.Duration
@@ -59,8 +60,8 @@ func (n *Node) Stats() Stats {
 	s.Elections, s.LostAppends = n.views.elections.Load(), n.delivery.failures.Load()
 	s.Log = LogStats{n.store.Logs.Stats(), n.store.Logs.LatencyP999()}
 	free, reserved := n.space.Free()
-	s.Disk = DiskStats{free, n.space.Level() >= datadir.SpaceLow, reserved, n.election.disk.slowSync()}
-	if n.store.Logs.Stalled(stallLimit) {
+	s.Disk = DiskStats{free, n.space.Level() >= datadir.SpaceLow, reserved, n.store.Logs.Stalled(stallLimit), n.election.disk.slowSync()}
+	if s.Disk.Hung {
 		s.Disk.SlowSync = s.Log.Outstanding
 	}
 	s.Rounds = n.confirm.statistics()

@@ -80,8 +80,6 @@ func (c *Cluster) overallCondition(problems []Verdict) Condition {
 		return Condition{Critical, "Service disrupted"}
 	case len(problems) > 0:
 		return Condition{Warning, "Degraded"}
-	case len(c.nodeIDs(func(n *Node) bool { return n.Unchecked })) > 0:
-		return Condition{Unknown, "Status incomplete"}
 	}
 	return Condition{OK, "Healthy"}
 }

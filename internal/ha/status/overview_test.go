@@ -32,7 +32,7 @@ func TestOverview(t *testing.T) {
 		}, 1, [6]string{"{critical Service disrupted}", healthy, healthy, "{critical Rejecting writes}", off, off}},
 		{"replica did not report", func(c *status.Cluster) {
 			c.Nodes[1].Unchecked = true
-		}, 0, [6]string{"{unknown Status incomplete}", healthy, unknown, healthy, off, off}},
+		}, 1, [6]string{"{warning Degraded}", healthy, unknown, healthy, off, off}},
 		{"master did not report", func(c *status.Cluster) {
 			c.Ownership, c.MasterUnchecked, c.Nodes[2].Unchecked = standby(5), true, true
 		}, 1, [6]string{"{warning Degraded}", healthy, healthy, unknown, unknown, unknown}},

@@ -81,6 +81,8 @@ type Health struct {
 
 	// SlowSync is the sync latency in ms if the disk is too slow for election-timeout, otherwise 0.
 	SlowSync int64 `json:"slow-sync-ms"`
+	// DiskHung is set while a log append is blocked on the disk. SlowSync is then its age.
+	DiskHung bool `json:"disk-hung,omitempty"`
 
 	// Restorable is how far back, in ms, point-in-time recovery can go using the node's files. It
 	// is nil if unknown.

@@ -86,7 +86,8 @@ func TestAdviceForEachProblem(t *testing.T) {
 			},
 			status.NoService, "NO MASTER for 6 s. Slow disk: fsync is taking 500 ms on n1 and 480 ms on n3. Use a faster disk, ",
 		},
-		{"a hung disk", 1, func(c *status.Cluster) { c.Nodes[0].Health.SlowSync = 8000 }, status.NoService, "WRITES BLOCKED: the disk on n1 "},
+		{"a hung disk", 1, func(c *status.Cluster) { c.Nodes[0].Health.DiskHung = true }, status.NoService, "WRITES BLOCKED: the disk on n1 "},
+		{"a disk that has recovered", 1, func(c *status.Cluster) { c.Nodes[0].Health.SlowSync = 8000 }, status.Degraded, "Slow disk: "},
 		{"a slow disk", 3, func(c *status.Cluster) { c.Nodes[1].Health.SlowSync = 100 }, status.Degraded, "Slow disk: fsync is taking 100 ms on n2. "},
 		{"large packets are lost", 3, func(c *status.Cluster) { c.Nodes[2].Health.Blocked = true }, status.NoService, "WRITES STALLED: "},
 		{
@@ -162,6 +163,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 			status.Healthy, "Healthy: n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure. The standby at 10.1.0.1 is 1.2 kB behind.",
 		},
 		{"paused", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesPaused }, status.NoService, "WRITES PAUSED: a client has sent CLIENT PAUSE to n3."},
+		{"replica not queried", 3, func(c *status.Cluster) { c.Nodes[1].Unchecked = true }, status.Degraded, "n2 did not report its status in time"},
 		{"master not queried", 3, func(c *status.Cluster) { c.MasterUnchecked = true }, status.Degraded, "The master, n3, did not report its status in time"},
 		{"a certificate is new", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(80 * 86400)) }, status.Healthy, "Healthy"},
 	} {

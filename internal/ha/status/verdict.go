@@ -32,7 +32,6 @@ const (
 	day    = int64(24 * 60 * 60)
 
 	longElection    = 10 * second // an election that takes longer needs attention
-	hungDisk        = 2 * second  // a sync that takes longer counts as hung
 	maxClockSkew    = second      // nodes log a warning at the same threshold
 	certWarnSeconds = 14 * day    // seconds before expiry to start warning
 )
@@ -69,6 +68,7 @@ var checks = []struct {
 	{Degraded, "certificate-expired", ifCertExpired(unresponsive)},
 	{Degraded, "node-down", unresponsive},
 	{Degraded, "node-down", masterUnchecked},
+	{Degraded, "node-down", replicaUnchecked},
 	{Degraded, "replication-lag", catchingUp},
 	{Degraded, "replication-lag", joining},
 	{Degraded, "disk-full", lowDisk},
@@ -329,6 +329,14 @@ func masterUnchecked(c *Cluster) string {
 	return fmt.Sprintf("The master, %s, did not report its status in time, so it may be rejecting writes. Run \"holdfast status\" against %[1]s.", c.Master)
 }
 
+func replicaUnchecked(c *Cluster) string {
+	ids := c.nodeIDs(func(n *Node) bool { return n.Unchecked })
+	if len(ids) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s did not report its status in time, so it may be behind. Run \"holdfast status\" against %[1]s before stopping another node.", ids[0])
+}
+
 func catchingUp(c *Cluster) string {
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; !n.Ready {
@@ -369,7 +377,7 @@ func slowDisk(c *Cluster) string {
 
 // masterDiskHung applies to a master that cannot step down because it is the only voter.
 func masterDiskHung(c *Cluster) string {
-	if len(c.nodeIDs(func(n *Node) bool { return n.ID == c.Master && n.Health.SlowSync >= hungDisk })) == 0 {
+	if len(c.nodeIDs(func(n *Node) bool { return n.ID == c.Master && n.Health.DiskHung })) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("WRITES BLOCKED: the disk on %s is not responding. Check the kernel log.", c.Master)

@@ -276,7 +276,7 @@ func (m *Monitor) selfStatus() *response {
 	v, disk := m.cfg.Raft.View(), m.cfg.Raft.Stats().Disk
 	s := &response{Masters: m.recentMasters(), Ownership: m.ownership(), Replica: !m.cfg.Roles.IsMaster(), Node: status.Node{
 		Ready: v.Ready && !m.cfg.Store.Unloaded() && !m.lagging.Load(), Applied: m.cfg.FSM.Applied(),
-		Health: status.Health{Low: disk.Low, Blocked: v.Local.Blocked, Differs: m.cfg.Digests.Stats().Differs, Paused: m.cfg.CrashLoop.PausedBefore()},
+		Health: status.Health{Low: disk.Low, DiskHung: disk.Hung, Blocked: v.Local.Blocked, Differs: m.cfg.Digests.Stats().Differs, Paused: m.cfg.CrashLoop.PausedBefore()},
 	}}
 	s.Node.WantsVote, s.Node.Health.SlowSync = v.Local.WantsVote, disk.SlowSync.Milliseconds()
 	if disk.Free > 0 || disk.Low {

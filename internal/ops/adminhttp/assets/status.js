@@ -52,11 +52,8 @@ function renderVerdict() {
   } else if (page.problems.length) {
     items = page.problems.map(({ advice, runbook }) =>
       [...withCode(advice), ' ', link(`runbook#${runbook}`, `Runbook: ${runbook.replaceAll('-', ' ')}`)]);
-  } else if (overall.state === 'ok') {
-    items = [withCode(page.cluster.verdict.advice.replace(/^Healthy: /, ''))];
   } else {
-    const ids = page.cluster.nodes.filter(node => node.unchecked).map(node => node.id);
-    items = [[`No problems are known, but ${ids.join(' and ')} did not answer the status query in time.`]];
+    items = [withCode(page.cluster.verdict.advice.replace(/^Healthy: /, ''))];
   }
   byId('verdict').className = `verdict ${overall.state}`;
   fill(byId('overall'), overall.label);
