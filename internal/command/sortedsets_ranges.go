@@ -226,10 +226,13 @@ func (r memberSpan) remove(tx *store.Tx, e *store.Entry, key []byte, event strin
 		return // work limit exceeded; the command will be rolled back
 	}
 	z := tx.SortedSet(e)
+	whole := e.Value().Body()
 	z.DeleteRange(from, from+r.n)
 	rest := z.Body()
 	if 2*removed > all { // the index of the remaining members may have been rebuilt
 		tx.Spend(copyWork(int(rest.Size())))
+	} else { // the removed members were compared with the names in the index
+		tx.Spend(copyWork(int(whole.Size() - rest.Size())))
 	}
 	storeCollection(tx, e, key, store.TypeSortedSet, rest, event)
 }
