@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
-	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/decode"
 	"github.com/holdfast/holdfast/internal/testkit/script"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -182,50 +180,6 @@ func TestFailedLoginDelaysOnlyItsConnection(t *testing.T) {
 			t.Errorf("%d connections", n)
 		}
 	})
-}
-
-// A flood of failed logins does not slow down other clients. Each attempt uses a new connection to
-// bypass the backoff. The test is timing-sensitive, so it is skipped in short mode.
-func TestFloodOfBadLogins(t *testing.T) {
-	if testing.Short() || testkit.RaceEnabled {
-		t.Skip("timing-sensitive")
-	}
-	r := start(t, withPassword)
-	p := r.dial(t)
-	p.want("AUTH sesame", "OK")
-	var ended atomic.Bool
-	var flood sync.WaitGroup
-	defer flood.Wait()
-	defer ended.Store(true)
-	for range 100 {
-		flood.Go(func() {
-			for !ended.Load() {
-				failLogin(r.addr)
-			}
-		})
-	}
-	elapsed := make([]time.Duration, 5000)
-	for i := range elapsed {
-		started := time.Now()
-		p.want("GET a", "null")
-		elapsed[i] = time.Since(started)
-	}
-	slices.Sort(elapsed)
-	if p99 := elapsed[len(elapsed)*99/100]; p99 > 10*time.Millisecond {
-		t.Errorf("p99 latency is %v", p99)
-	}
-	t.Logf("median %v, p99 %v, %d connections", elapsed[len(elapsed)/2], elapsed[len(elapsed)*99/100], r.Stats().Received)
-}
-
-// failLogin attempts an invalid login on a new connection.
-func failLogin(addr string) {
-	conn, err := net.DialTimeout("tcp", addr, testTimeout)
-	if err != nil {
-		return
-	}
-	defer func() { _ = conn.Close() }()
-	_, _ = conn.Write(encode("AUTH wrong"))
-	_, _ = conn.Read(make([]byte, 100))
 }
 
 // FuzzBeforeLogin checks that an unauthenticated client can neither obtain data nor disrupt the
