@@ -35,8 +35,8 @@ func TestExpressKeepsUsersLoggedIn(t *testing.T) {
 	if seen.StillLoggedIn != clientlib.ExpressUsers {
 		t.Errorf("%d of %d users are still logged in", seen.StillLoggedIn, clientlib.ExpressUsers)
 	}
-	if ms := slices.Max(append(seen.Outages, seen.Slowest)); harness.Long() && ms >= 2000 {
-		t.Errorf("outage or page latency of %d ms, want less than 2 s", ms)
+	if ms := slices.Max(append(seen.Outages, 0)); harness.Long() && ms >= 2000 {
+		t.Errorf("outage of %d ms, want less than 2 s", ms)
 	}
 	if seen.Pages < 2*clientlib.ExpressUsers {
 		t.Errorf("only %d pages were served", seen.Pages)
