@@ -133,18 +133,13 @@ func TestForwardedLargeValuesAndPipelines(t *testing.T) {
 // writes are rejected and reads are served, including in transactions.
 func TestForwardedWritesWithLowDisk(t *testing.T) {
 	harness.Parallel(t)
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: forwardFlags(), NodeArgs: func(i int) []string {
-		if i > 0 {
-			return []string{"--replica-priority", "0"} // so that the master cannot hand over
-		}
-		return nil
-	}})
-	testkit.Eventually(t, harness.Timeout, "n1 is master", func() error {
-		return testkit.Check(c.WaitHealthy(harness.Timeout) == 0, "another node is master")
-	})
-	r := testkit.MustDial(t, c.Nodes[1].Addr())
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: append(forwardFlags(),
+		"--replica-priority", "0", // so that the master cannot hand over
+	)})
+	lead := c.WaitHealthy(harness.Timeout)
+	r := testkit.MustDial(t, c.Nodes[(lead+1)%3].Addr())
 	r.MustDo(t, "SET", "kept", "value")
-	harness.SetFreeSpace(t, harness.CriticalSpace, c.Nodes[0])
+	harness.SetFreeSpace(t, harness.CriticalSpace, c.Nodes[lead])
 	harness.WaitWritesRejected(t, c)
 	for _, write := range [][]string{{"SET", "k", "v"}, {"DEL", "kept"}} {
 		if _, err := r.Do(write...); err == nil || !strings.HasPrefix(err.Error(), harness.DiskFullPrefix) {
