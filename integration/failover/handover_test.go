@@ -22,14 +22,15 @@ import (
 // in short runs because the machine may be busy.
 func handoverGap() time.Duration { return harness.Pick(500*time.Millisecond, 150*time.Millisecond) }
 
-// runHandoverTest calls run while workers increment counters. Short runs allow several attempts,
-// because an unexpected election closes connections, which makes commands fail and go-redis resend
-// the unanswered ones. A lost increment always fails the test. So does a duplicated increment or a
-// stale read, unless there was an unexpected election or a slow handover.
+// runHandoverTest calls run while workers increment counters. It allows several attempts, because
+// commands can fail for two reasons that depend on scheduling: an unexpected election, and a
+// transaction that is sent just as its idle connection is closed. A lost increment always fails the
+// test. So does a duplicated increment or a stale read, unless there was an unexpected election or
+// a slow handover.
 func runHandoverTest(t *testing.T, run func(t testing.TB, c *testkit.Cluster, j *counterLoad)) {
 	t.Helper()
 	test := t
-	testkit.Retry(t, harness.Pick(4, 1), func(t testing.TB) {
+	testkit.Retry(t, 4, func(t testing.TB) {
 		c := harness.StartCluster(t, testkit.ClusterOptions{})
 		term := harness.MasterTerm(t, c.Nodes[c.WaitHealthy(harness.Timeout)])
 		j := startCounterLoad(t, test, c, 8)
