@@ -81,7 +81,7 @@ docker-packed: build ## build the container image from bin/holdfast, without a b
 	$(BUILDER) --target packed -t holdfast:$(VERSION) .
 
 dist: ## build reproducible archives, packages, SBOMs and checksums in dist/ (PLATFORMS= selects some)
-	deploy/packages/dist.sh '$(PLATFORMS)' $(BUILD)
+	deploy/packages/dist.sh '$(PLATFORMS)' $(BUILD) -buildvcs=auto # keeps the version if GOFLAGS disables VCS stamping
 
 release: ## build dist/ for the tag VERSION= and upload it to a draft GitHub release (requires gh)
 	@git tag --points-at HEAD | grep -xF -- '$(VERSION)' >/dev/null || { echo 'VERSION= must name a tag of the current commit'; exit 1; }
