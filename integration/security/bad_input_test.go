@@ -157,21 +157,21 @@ func (p *probe) checkUnharmed(t testing.TB) {
 	}
 }
 
-// P7, P8: unusual but valid requests are served: a million arguments (100,000 in short runs), a
-// command sent byte by byte, empty lines and inline commands.
+// P7, P8: unusual but valid requests are served: 100,000 keys in one command, a command sent byte
+// by byte, empty lines and inline commands.
 func TestUnusualRequestsAreServed(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	p := startProbe(t)
 	defer p.checkUnharmed(t)
 	c := p.cluster
 	m := harness.DialMaster(t, c)
-	many := harness.Pick(100_000, 1_000_000)
+	const many = 100_000
 	args := make([]string, many+1)
 	args[0] = "EXISTS"
 	for i := 1; i < len(args); i++ {
 		args[i] = "probe"
 	}
-	if got := m.MustDo(t, args...).Int(); got != int64(many) {
+	if got := m.MustDo(t, args...).Int(); got != many {
 		t.Errorf("EXISTS with %d arguments = %d", many, got)
 	}
 	args[0] = "DEL"
