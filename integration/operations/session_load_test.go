@@ -14,8 +14,8 @@ import (
 // crash and a handover. Afterward no acknowledged write or TTL is missing, and no expired session
 // has reappeared.
 //
-// Only full test runs, which have the machine to themselves, require a p99 below 10 ms for reads
-// and writes. Short runs use a fifth of the load.
+// Short runs use a fifth of the load. Latency depends on the machine's disk, so it is only logged;
+// "go run ./integration/bench sessions" checks it.
 func TestSessionLoadLosesNothing(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -30,8 +30,7 @@ func TestSessionLoadLosesNothing(t *testing.T) {
 	if err := report.Write(t.Output()); err != nil {
 		t.Fatal(err)
 	}
-	limits := harness.Pick(sessions.Limits{Answered: 0.5}, sessions.Limits{P99: 10 * time.Millisecond, Answered: 0.999})
-	for _, failure := range report.Failures(limits) {
+	for _, failure := range report.Failures(sessions.Limits{Answered: harness.Pick(0.5, 0.999)}) {
 		t.Error(failure)
 	}
 }
