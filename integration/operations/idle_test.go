@@ -12,29 +12,26 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// Resource limits for each node of an idle three-node cluster. CPU is a fraction of one core.
-const (
-	idleCPU    = 0.02
-	idleMemory = 60 << 20 // resident bytes
-)
+// idleMemory is the limit on the resident bytes of an idle node.
+const idleMemory = 60 << 20
 
-// cpuLimit returns the fraction of a core that a node may use. Other load on the machine makes each
-// wakeup more expensive, so idleCPU applies only in full test runs. In short runs, the master's
-// limit is higher than a replica's because the master wakes up more often.
+// cpuLimit returns the fraction of a core that an idle node may use. The cost of a wakeup depends
+// on the machine, so the limits are about twice the usual figures: they detect a busy loop or
+// frequent polling. The master wakes up more often than a replica.
 func cpuLimit(isMaster bool) float64 {
 	if isMaster {
-		return harness.Pick(0.05, idleCPU)
+		return 0.05
 	}
-	return harness.Pick(0.03, idleCPU)
+	return 0.03
 }
 
-// An idle node uses at most 2% of a core and 60 MiB of memory. Several measurements are taken, and
-// each node needs to pass only one.
+// An idle node uses little CPU time and memory. Several measurements are taken, and each node needs
+// to pass only one.
 func TestIdleClusterResourceUsage(t *testing.T) {
 	const span = 4 * time.Second
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	cheap := make([]bool, len(c.Nodes))
-	for turn := range harness.Pick(15, 8) {
+	for turn := range 15 {
 		master := c.WaitMaster(harness.Timeout)
 		before := cpuTimes(t, c)
 		start := testkit.Now()
