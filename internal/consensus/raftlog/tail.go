@@ -74,7 +74,8 @@ func nextCommit(data []byte, from int) (end int, ok bool) {
 
 // isTorn reports whether the write in data[from:to] is missing a sector or its commit frame. It
 // compares the frame's type together with its three reserved zero bytes, because the type alone is
-// common in entry data.
+// common in entry data. If a torn write ends in entry data that matches all four bytes, it cannot
+// be distinguished from a complete write with a corrupt length, and is reported as not torn.
 func isTorn(data []byte, from, to int) bool {
 	to = (to + frameAlign - 1) / frameAlign * frameAlign
 	if to > len(data) || binary.LittleEndian.Uint32(data[to-frameAlign:]) != uint32(segment.FrameCommit) {
