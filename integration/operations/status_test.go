@@ -64,7 +64,7 @@ func TestStatusSuggestsRemedies(t *testing.T) {
 		waitStatus(t, n, 1, first.ID+" has not responded", " Start it. One more node failure will cause an outage.\n", " is master: "+first.ID+" ")
 	}
 	rest[0].Kill9()
-	want := "1 of 3 nodes responding, 2 required. Start " + min(first.ID, rest[0].ID) + " or " + max(first.ID, rest[0].ID) + ". No acknowledged writes have been lost.\n"
+	want := "1 of 3 nodes responding, 2 required. Start " + min(first.ID, rest[0].ID) + " or " + max(first.ID, rest[0].ID) + ".\n"
 	waitStatus(t, rest[1], 2, "NO MASTER", want)
 	testkit.Eventually(t, harness.Timeout, "the missing master is logged once", func() error {
 		return testkit.Check(rest[1].LogLines("NO MASTER for ") == 1, "%s", rest[1].Tail(2000))

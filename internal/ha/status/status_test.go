@@ -59,26 +59,26 @@ func TestAdviceForEachProblem(t *testing.T) {
 				c.Quorum, c.Master, c.NoMasterMillis = false, "", 42_700
 				markDown(c, 42_900, 2, 3)
 			},
-			status.NoService, "NO MASTER for 42 s: 1 of 3 nodes responding, 2 required. Start n2 or n3. No acknowledged writes have been lost.",
+			status.NoService, "NO MASTER for 42 s: 1 of 3 nodes responding, 2 required. Start n2 or n3.",
 		},
 		{
 			"one of two just went down", 2, func(c *status.Cluster) { c.Quorum, c.Master, c.NoMasterMillis = false, "", 400; markDown(c, 700, 2) },
-			status.NoService, "NO MASTER: 1 of 2 nodes responding, 2 required. Start n2. No acknowledged writes have been lost.",
+			status.NoService, "NO MASTER: 1 of 2 nodes responding, 2 required. Start n2.",
 		},
 		{
 			"four of five down", 5, func(c *status.Cluster) {
 				c.Quorum, c.Master, c.NoMasterMillis = false, "", 300_000
 				markDown(c, 1, 2, 3, 4, 5)
 			},
-			status.NoService, "NO MASTER for 5 min: 1 of 5 nodes responding, 3 required. Start 2 of n2, n3, n4 and n5. No acknowledged writes have been lost.",
+			status.NoService, "NO MASTER for 5 min: 1 of 5 nodes responding, 3 required. Start 2 of n2, n3, n4 and n5.",
 		},
 		{
 			"election", 3, func(c *status.Cluster) { c.Master, c.NoMasterMillis = "", 2000; markDown(c, 2000, 3) },
-			status.NoService, "NO MASTER for 2 s: 2 of 3 nodes responding, enough to elect a new master. Wait a few seconds. No acknowledged writes have been lost.",
+			status.NoService, "NO MASTER for 2 s: 2 of 3 nodes responding, enough to elect a new master. Wait a few seconds.",
 		},
 		{
 			"endless elections", 3, func(c *status.Cluster) { c.Master, c.NoMasterMillis = "", 90_000 },
-			status.NoService, "NO MASTER for 90 s, despite 3 of 3 nodes responding. Check the node logs to find out why elections are failing. No acknowledged writes have been lost.",
+			status.NoService, "NO MASTER for 90 s, despite 3 of 3 nodes responding. Check the node logs to find out why elections are failing.",
 		},
 		{
 			"an election on slow disks", 3, func(c *status.Cluster) {

@@ -88,13 +88,12 @@ func (c *Cluster) Judge() Verdict {
 	return Verdict{Level: Healthy, Advice: c.noteEphemeral(c.healthyAdvice())}
 }
 
-// noteEphemeral adds a warning to the advice for an ephemeral cluster, and removes the assurance
-// that holds only for a durable one.
+// noteEphemeral adds a warning to the advice for an ephemeral cluster.
 func (c *Cluster) noteEphemeral(advice string) string {
 	if !c.Ephemeral {
 		return advice
 	}
-	return strings.TrimSuffix(advice, " No acknowledged writes have been lost.") + " Ephemeral mode: nothing is persisted."
+	return advice + " Ephemeral mode: nothing is persisted."
 }
 
 // toleranceText describes the master and how many node failures the cluster tolerates.
@@ -133,7 +132,7 @@ func noQuorum(c *Cluster) string {
 	case missing < len(down):
 		start = fmt.Sprintf("%d of %s", missing, joinNames(down, "and"))
 	}
-	return fmt.Sprintf("NO MASTER%s: %s, %d required. %s No acknowledged writes have been lost.", forDuration(c.NoMasterMillis), responding(up, all), needed, c.remedy("Start "+start+"."))
+	return fmt.Sprintf("NO MASTER%s: %s, %d required. %s", forDuration(c.NoMasterMillis), responding(up, all), needed, c.remedy("Start "+start+"."))
 }
 
 // ifCertExpired wraps advise, a check for unresponsive nodes, so that it runs only if a certificate
@@ -168,9 +167,9 @@ func noMaster(c *Cluster) string {
 	case c.Master != "":
 		return ""
 	case c.NoMasterMillis < longElection:
-		return fmt.Sprintf("NO MASTER%s: %s, enough to elect a new master. Wait a few seconds. No acknowledged writes have been lost.", forDuration(c.NoMasterMillis), responding(up, all))
+		return fmt.Sprintf("NO MASTER%s: %s, enough to elect a new master. Wait a few seconds.", forDuration(c.NoMasterMillis), responding(up, all))
 	}
-	return fmt.Sprintf("NO MASTER%s, despite %s. Check the node logs to find out why elections are failing. No acknowledged writes have been lost.", forDuration(c.NoMasterMillis), responding(up, all))
+	return fmt.Sprintf("NO MASTER%s, despite %s. Check the node logs to find out why elections are failing.", forDuration(c.NoMasterMillis), responding(up, all))
 }
 
 func writesStalled(c *Cluster) string {
@@ -389,7 +388,7 @@ func slowElection(c *Cluster) string {
 	if c.Master != "" || advice == "" {
 		return ""
 	}
-	return fmt.Sprintf("NO MASTER%s. %s No acknowledged writes have been lost.", forDuration(c.NoMasterMillis), advice)
+	return fmt.Sprintf("NO MASTER%s. %s", forDuration(c.NoMasterMillis), advice)
 }
 
 // majoritySkew detects when a majority of the clocks agree with each other but not with cluster
