@@ -103,6 +103,9 @@ func TestKill(t *testing.T) {
 	if c.Master() != nil {
 		t.Error("one node of three is master")
 	}
+	if status := string(query(t, master.Addr(), "RAFT", "STATUS").Text); strings.Contains(status, "have been lost") {
+		t.Errorf("the status promises durability: %s", status)
+	}
 }
 
 func TestPartition(t *testing.T) {
