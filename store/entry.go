@@ -43,6 +43,15 @@ func (e *Entry) Key() string { return e.key }
 // Value returns the value, which remains valid and immutable after the lock is released.
 func (e *Entry) Value() Value { return e.value.clipped() }
 
+// Type returns the type of the value.
+func (e *Entry) Type() Type { return e.value.typ }
+
+// Len returns the number of elements in a collection, or 0 for a string.
+func (e *Entry) Len() int { return e.value.Len() }
+
+// StringLen returns the length of a string value in bytes.
+func (e *Entry) StringLen() int { return int(e.value.size) }
+
 // ExpireTime returns the cluster time (ms) at which the key expires, or 0 if it has no TTL.
 func (e *Entry) ExpireTime() int64 { return e.expireTime }
 

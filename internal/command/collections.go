@@ -20,11 +20,11 @@ const (
 // collection if e is nil. A batch copies each block at most once.
 func changesWork(e *store.Entry, n int) int64 {
 	blocks := 0
-	if e != nil && e.Value().Len() > blockElements {
-		blocks = e.Value().Len()/(blockElements/2) + int(e.Size()/blockBytes)
+	if e != nil && e.Len() > blockElements {
+		blocks = e.Len()/(blockElements/2) + int(e.Size()/blockBytes)
 	}
 	// When a second member is added, a sorted set must index its first member, which may be large.
-	if e != nil && e.Value().Len() == 1 {
+	if e != nil && e.Len() == 1 {
 		return manyWork*int64(n) + copyWork(int(e.Size()))
 	}
 	return manyWork*int64(n) + blockWork*int64(min(n, blocks))
@@ -65,7 +65,7 @@ func lengthOf(t store.Type) func(r *store.Reader, key []byte) resp.Value {
 		if err != nil || e == nil {
 			return errOr(err, resp.Zero)
 		}
-		return resp.Int(int64(e.Value().Len()))
+		return resp.Int(int64(e.Len()))
 	}
 }
 

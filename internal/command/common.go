@@ -51,7 +51,7 @@ func parseKeys(args [][]byte) ([][]byte, error) { return args[1:], nil }
 // holds a type other than t.
 func find(r *store.Reader, key []byte, t store.Type) (*store.Entry, error) {
 	e := r.Find(key)
-	if e != nil && e.Value().Type() != t {
+	if e != nil && e.Type() != t {
 		return nil, resp.ErrWrongType
 	}
 	return e, nil

@@ -87,5 +87,5 @@ func typeOf(r *store.Reader, key []byte) resp.Value {
 	if e == nil {
 		return resp.Simple(store.TypeNone.String())
 	}
-	return resp.Simple(e.Value().Type().String())
+	return resp.Simple(e.Type().String())
 }

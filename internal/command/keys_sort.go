@@ -169,7 +169,7 @@ func (op *sortOp) result(r *store.Reader) ([][]byte, error) {
 	if e == nil {
 		return nil, nil
 	}
-	switch e.Value().Type() {
+	switch e.Type() {
 	case store.TypeString, store.TypeHash, store.TypeNone:
 		return nil, resp.ErrWrongType
 	case store.TypeSet:
@@ -197,7 +197,7 @@ func (op *sortOp) result(r *store.Reader) ([][]byte, error) {
 
 // choose returns the elements selected by LIMIT, in the requested order.
 func (op *sortOp) choose(r *store.Reader, e *store.Entry) ([][]byte, error) {
-	size := int64(e.Value().Len())
+	size := int64(e.Len())
 	from := min(max(op.offset, 0), size)
 	to := size
 	if op.count >= 0 {
@@ -228,7 +228,7 @@ func (op *sortOp) choose(r *store.Reader, e *store.Entry) ([][]byte, error) {
 // disabled, DESC reverses the order of lists and sorted sets.
 func (op *sortOp) elements(r *store.Reader, e *store.Entry, from int) iter.Seq[[]byte] {
 	reversed := op.unsorted && op.desc
-	switch e.Value().Type() {
+	switch e.Type() {
 	case store.TypeList:
 		l := r.List(e)
 		if reversed {
@@ -257,10 +257,10 @@ type sortItem struct {
 }
 
 func (op *sortOp) sorted(r *store.Reader, e *store.Entry) ([][]byte, error) {
-	if r.Spend(sortWork*int64(e.Value().Len()) + e.Size()); r.Left() < 0 {
+	if r.Spend(sortWork*int64(e.Len()) + e.Size()); r.Left() < 0 {
 		return nil, resp.ErrWork
 	}
-	list := make([]sortItem, 0, e.Value().Len())
+	list := make([]sortItem, 0, e.Len())
 	numbers := true
 	for element := range op.elements(r, e, 0) {
 		w := sortItem{element: element, text: element, index: len(list)}
@@ -360,9 +360,9 @@ func lookupPattern(r *store.Reader, pattern, element []byte) []byte {
 	e := r.Find(key)
 	var text []byte
 	switch {
-	case e != nil && field == nil && e.Value().Type() == store.TypeString:
+	case e != nil && field == nil && e.Type() == store.TypeString:
 		text = e.Value().Bytes()
-	case e != nil && field != nil && e.Value().Type() == store.TypeHash:
+	case e != nil && field != nil && e.Type() == store.TypeHash:
 		h := r.Hash(e)
 		f, found := h.Get(field)
 		if !found {

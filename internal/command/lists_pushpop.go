@@ -195,7 +195,7 @@ func popItem(tx *store.Tx, e *store.Entry, key []byte, from end) resp.Value {
 
 // popItems pops up to n items from the list in e and returns them as an array, in pop order.
 func popItems(tx *store.Tx, e *store.Entry, key []byte, from end, n int64) resp.Value {
-	count := int(min(n, int64(e.Value().Len())))
+	count := int(min(n, int64(e.Len())))
 	before := from.pop(tx, e, key, count)
 	return itemArray(from.items(&before), count)
 }

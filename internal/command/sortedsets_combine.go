@@ -203,12 +203,12 @@ func (op *combineOp) sources(r *store.Reader) ([]source, error) {
 			in[i].weight = op.weights[i]
 		}
 		e := r.Find(key)
-		if e != nil && e.Value().Type() == store.TypeSet {
+		if e != nil && e.Type() == store.TypeSet {
 			plain := r.Set(e)
 			in[i].plain, in[i].n = &plain, plain.Len()
 			continue
 		}
-		if e != nil && e.Value().Type() != store.TypeSortedSet {
+		if e != nil && e.Type() != store.TypeSortedSet {
 			return nil, resp.ErrWrongType
 		}
 		in[i].sorted = r.SortedSet(e)

@@ -50,7 +50,7 @@ func appendString(tx *store.Tx, op keyValueOp) resp.Value {
 	}
 	length := int64(len(op.value))
 	if e != nil {
-		length += int64(len(e.Value().Bytes()))
+		length += int64(e.StringLen())
 	}
 	if !fits(tx, length) {
 		return resp.Err(resp.ErrTooBig)

@@ -183,7 +183,7 @@ func (op *setOp) checkExisting(tx *store.Tx) (reply resp.Value, done bool) {
 		}
 		return resp.OK, false
 	}
-	if old != nil && old.Value().Type() != store.TypeString {
+	if old != nil && old.Type() != store.TypeString {
 		return resp.Err(resp.ErrWrongType), true
 	}
 	return bulk(old), !op.meets(old)
