@@ -1,0 +1,13 @@
+//go:build !linux || portable || race || poison
+
+package slab
+
+// OffHeap returns zeros, because this build keeps slabs in the Go heap.
+func OffHeap() (now, peak int64) { return 0, 0 }
+
+// pages supplies an arena with memory from the Go heap.
+type pages struct{}
+
+func (pages) get() *memory         { return new(memory) }
+func (pages) put(*memory)          {}
+func (pages) release() (more bool) { return false }
