@@ -86,7 +86,9 @@ func TestInstallVerifiesBeforeDropping(t *testing.T) {
 	leader.exclusively(func() {
 		leader.store.Update(0, 0, func(tx *store.Tx) {
 			tx.Begin(0)
-			tx.Peek([]byte("k")).Value().Bytes()[0] ^= 1
+			shared := make([]byte, store.MaxCopied+1)
+			tx.Set([]byte("k"), store.StringValue(shared), 0)
+			shared[0] ^= 1
 		})
 	})
 	for name, encoded := range map[string][]byte{

@@ -56,6 +56,14 @@ func NewReplay(lookup func(name string) *command.Spec, log *slog.Logger, opts Re
 	return r
 }
 
+// Close frees the memory of the replayed state. The Replay must not be used afterward.
+func (r *Replay) Close() {
+	r.state.Close()
+	if r.target != nil {
+		r.target.scratch.Close()
+	}
+}
+
 // SetOptions replaces the options. It must be called before the target state is captured, which
 // happens at the first entry after the target time or when a result is first requested.
 func (r *Replay) SetOptions(opts ReplayOptions) {
@@ -240,6 +248,7 @@ func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err e
 		sys.Ownership, sys.Import = &restored, nil
 	}
 	built := store.New(r.fsm.databases())
+	defer built.Close()
 	built.LoadSystem(sys)
 	for db := range r.fsm.databases() {
 		built.LoadDBMeta(db, last.DBMeta(db))

@@ -150,7 +150,7 @@ func (f *FSM) unload() {
 	poll := time.NewTicker(unpinPoll)
 	defer poll.Stop()
 	giveUpAt := clock.Mono() + unpinTimeout
-	for pinned := f.cfg.Store.Unload(); pinned(); <-poll.C {
+	for f.cfg.Store.Unload(); f.cfg.Store.ReleaseDropped(); <-poll.C {
 		if clock.Mono() > giveUpAt {
 			f.cfg.Log.Warn("loading the snapshot will use extra memory because the old keys are still in use")
 			break
@@ -219,6 +219,9 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (snapshotHeader, *store.Stor
 			return nil
 		},
 	})
+	if err != nil && built != nil {
+		built.Close()
+	}
 	return head, built, err
 }
 

@@ -150,9 +150,9 @@ func TestKeysExpireAtSameIndexOnAllNodes(t *testing.T) {
 	})
 }
 
-// A follower neither proposes nor removes anything. It does keep its timing wheel current, so that
-// it can find expired keys immediately if it becomes the master.
-func TestFollowerOnlyAdvancesTimingWheel(t *testing.T) {
+// A follower neither proposes nor removes anything. It can still find all expired keys at once, as
+// it must if it becomes the master.
+func TestFollowerDoesNotExpireKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newFSMOn(t, bubbleClock{start: time.Now()})
 		r.run()

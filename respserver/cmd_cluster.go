@@ -138,13 +138,7 @@ var errStopScan = errors.New("stop scan")
 
 // eachKey calls fn for each unexpired key in database 0 until fn returns an error.
 func eachKey(f *store.Frozen, fn func(key string) error) {
-	now := f.Now()
-	_ = f.Each(0, func(rec store.Record) error {
-		if !rec.Live(now) {
-			return nil
-		}
-		return fn(rec.Key)
-	}) // the only possible error is errStopScan
+	_ = f.EachKey(0, fn) // the only possible error is errStopScan
 }
 
 // ClusterSpecs returns the Redis Cluster commands. The given specs become additional subcommands of

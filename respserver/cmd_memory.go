@@ -1,6 +1,7 @@
 package respserver
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/slab"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -21,14 +23,15 @@ type MemoryLimits struct {
 
 // footprint is the memory usage of the process and the dataset, in bytes.
 type footprint struct {
-	heap     int64 // allocated heap, including garbage
-	used     int64 // live heap after the last GC; reported as used_memory
-	peak     int64 // peak heap memory obtained from the OS
-	resident int64 // resident set size
-	data     int64 // keys and values
-	clients  int64 // buffered requests and replies
-	keys     int
-	limits   MemoryLimits
+	allocator  slab.Usage // slabs and Go heap combined, including garbage
+	used       int64      // allocated slots plus live heap after the last GC; reported as used_memory
+	peak       int64      // peak memory obtained from the OS for slabs and heap
+	compacting bool
+	resident   int64 // resident set size
+	data       int64 // keys and values
+	clients    int64 // buffered requests and replies
+	keys       int
+	limits     MemoryLimits
 	// Memory used by scripts and functions, in bytes.
 	scripts, functions                       int64
 	scriptCount, functionCount, libraryCount int
@@ -37,11 +40,17 @@ type footprint struct {
 func (s *Server) footprint(info *Info) footprint {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
+	offHeap, peakOffHeap := slab.OffHeap()
 	f := footprint{
-		heap: int64(m.HeapAlloc), peak: int64(m.HeapSys), resident: residentBytes(), data: info.Store.UsedBytes,
+		compacting: info.Store.Compacting,
+		peak:       int64(m.HeapSys) + peakOffHeap, resident: residentBytes(), data: info.Store.UsedBytes,
 		clients: s.outputs.Pending() + s.limits.requests.Load(), limits: info.Memory,
 	}
-	f.used = max(liveHeap(), f.data)
+	if offHeap > 0 { // otherwise the slabs are part of the heap
+		f.allocator = info.Store.Slabs
+	}
+	f.used = max(f.allocator.Allocated+cmp.Or(liveHeap(), int64(m.HeapAlloc)), f.data)
+	f.allocator.Add(slab.Usage{Allocated: int64(m.HeapAlloc), Active: int64(m.HeapInuse), Resident: int64(m.HeapSys - m.HeapReleased)})
 	for _, db := range info.Store.Databases {
 		f.keys += db.Keys
 	}
@@ -63,10 +72,21 @@ func (f *footprint) overhead() int64 { return f.used - f.data }
 
 func percent(part, whole int64) float64 { return 100 * float64(part) / float64(max(whole, 1)) }
 
-func (f *footprint) fragmentation() float64 { return float64(f.resident) / float64(max(f.heap, 1)) }
+// excess compares an amount of memory with the part of it that is in use.
+type excess struct{ whole, used int64 }
 
-// memoryStats implements MEMORY STATS. Fields that describe the allocator in Redis describe the Go
-// heap here.
+func (e excess) ratio() float64 { return float64(e.whole) / float64(max(e.used, 1)) }
+func (e excess) bytes() int64   { return e.whole - e.used }
+
+// These methods break down the difference between resident and used memory as Redis does
+// (redis.io/commands/info).
+func (f *footprint) fragmentation() excess { return excess{f.resident, f.used} }
+func (f *footprint) allocatorFrag() excess { return excess{f.allocator.Active, f.allocator.Allocated} }
+func (f *footprint) allocatorRSS() excess  { return excess{f.allocator.Resident, f.allocator.Active} }
+func (f *footprint) rssOverhead() excess   { return excess{f.resident, f.allocator.Resident} }
+
+// memoryStats implements MEMORY STATS. Fields that describe the allocator in Redis describe the
+// slabs and the Go heap here.
 func memoryStats(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	info := c.srv.cfg.Info.Info()
@@ -98,17 +118,17 @@ func memoryStats(conn command.Conn, _ [][]byte) resp.Value {
 	number("dataset.bytes", f.data)
 	fraction("dataset.percentage", percent(f.data, f.used))
 	fraction("peak.percentage", percent(f.used, f.peak))
-	number("allocator.allocated", f.heap)
-	number("allocator.active", f.heap)
-	number("allocator.resident", f.resident)
-	fraction("allocator-fragmentation.ratio", 1)
-	number("allocator-fragmentation.bytes", 0)
-	fraction("allocator-rss.ratio", f.fragmentation())
-	number("allocator-rss.bytes", f.resident-f.heap)
-	fraction("rss-overhead.ratio", 1)
-	number("rss-overhead.bytes", 0)
-	fraction("fragmentation", f.fragmentation())
-	number("fragmentation.bytes", f.resident-f.heap)
+	number("allocator.allocated", f.allocator.Allocated)
+	number("allocator.active", f.allocator.Active)
+	number("allocator.resident", f.allocator.Resident)
+	fraction("allocator-fragmentation.ratio", f.allocatorFrag().ratio())
+	number("allocator-fragmentation.bytes", f.allocatorFrag().bytes())
+	fraction("allocator-rss.ratio", f.allocatorRSS().ratio())
+	number("allocator-rss.bytes", f.allocatorRSS().bytes())
+	fraction("rss-overhead.ratio", f.rssOverhead().ratio())
+	number("rss-overhead.bytes", f.rssOverhead().bytes())
+	fraction("fragmentation", f.fragmentation().ratio())
+	number("fragmentation.bytes", f.fragmentation().bytes())
 	return resp.Map(pairs...)
 }
 
@@ -152,9 +172,10 @@ func memoryPurge(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.OK
 }
 
-func mallocStats(command.Conn, [][]byte) resp.Value {
+func mallocStats(conn command.Conn, _ [][]byte) resp.Value {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
+	slabs := conn.(*client).srv.cfg.Info.Info().Store.Slabs
 	var b strings.Builder
 	for _, line := range []struct {
 		name string
@@ -170,6 +191,9 @@ func mallocStats(command.Conn, [][]byte) resp.Value {
 		{"next collection at", m.NextGC},
 		{"collections", uint64(m.NumGC)},
 		{"objects", m.HeapObjects},
+		{"slabs allocated", uint64(slabs.Allocated)},
+		{"slabs active", uint64(slabs.Active)},
+		{"slabs resident", uint64(slabs.Resident)},
 	} {
 		fmt.Fprintf(&b, "%s: %d\n", line.name, line.n)
 	}

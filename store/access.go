@@ -64,13 +64,13 @@ func (f *lfuParams) next(u accessInfo, now int64, rnd uint64) accessInfo {
 
 // touch records an access to a key, at most once per accessInterval. With concurrent readers, an
 // older access may overwrite a newer one.
-func (s *Store) touch(e *Entry, now int64) {
+func (s *Store) touch(e *header, now int64) {
 	if u := accessInfo(e.access.Load()); now-u.at() >= accessInterval {
 		s.recordAccess(e, u, now)
 	}
 }
 
-func (s *Store) recordAccess(e *Entry, u accessInfo, now int64) {
+func (s *Store) recordAccess(e *header, u accessInfo, now int64) {
 	if u == 0 {
 		e.access.Store(int64(newAccessInfo(now, initialFrequency)))
 		return

@@ -161,9 +161,9 @@ func TestOverwritingAllocatesNothing(t *testing.T) {
 }
 
 func TestEmptyDatabasesAreCheap(t *testing.T) {
-	before := liveBytes()
+	before := liveBytes(store.New(1))
 	s := store.New(16)
-	if grown := liveBytes() - before; grown > 16_384 {
+	if grown := liveBytes(s) - before; grown > 16_384 {
 		t.Errorf("16 empty databases use %d bytes", grown)
 	}
 	s.Stats(1)

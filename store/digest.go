@@ -3,8 +3,8 @@ package store
 // The digest is a multiset hash: the sum, modulo 2^64, of one hash per key. It can therefore be
 // updated incrementally and does not depend on the order of changes.
 
-func (e *Entry) digest() uint64 {
-	return mixAll(e.hash, e.sum, uint64(e.value.typ), uint64(e.expireTime), e.version)
+func (e *header) digest() uint64 {
+	return mixAll(e.hash, e.sum, uint64(e.value.typ()), uint64(e.expireTime), e.version)
 }
 
 // removalDigest returns the hash of a shard's last removal, or 0 if there was none.
@@ -16,7 +16,7 @@ func removalDigest(shard int, op uint64) uint64 {
 }
 
 func (d *database) digest(db int) uint64 {
-	return mixAll(uint64(db), d.epoch, d.keys.digest, d.keys.removalsDigest, uint64(d.keys.len))
+	return mixAll(uint64(db), d.epoch, d.keys.digest, d.keys.removals.digest, uint64(d.keys.len))
 }
 
 // Digest returns a hash of the databases, the waiters and the system state, excluding access times.
@@ -79,7 +79,7 @@ func (f *Frozen) Recompute(check func() error) (uint64, error) {
 	return sum, nil
 }
 
-// digest computes a record's hash from scratch. The result equals Entry.digest unless memory is
+// digest computes a record's hash from scratch. The result equals header.digest unless memory is
 // corrupt.
 func (s *seeds) digest(rec *Record) uint64 {
 	return mixAll(s.hash([]byte(rec.Key)), rec.Value.recomputedSum(s.value), uint64(rec.Value.typ), uint64(rec.ExpireTime), rec.Version)

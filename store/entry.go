@@ -3,54 +3,85 @@ package store
 import (
 	"sync/atomic"
 
+	"github.com/holdfast/holdfast/internal/sys/slab"
 	"github.com/holdfast/holdfast/ttl"
 )
 
 // entryOverhead is the memory used per key in addition to the key and value bytes. It covers the
-// Entry (144 bytes), a bucket, and allocation rounding. For 33-byte keys with values of 10 to 512
-// bytes, the resulting estimate is within 3% of the actual heap growth; see
-// TestSizeTracksHeapGrowth.
-const entryOverhead = 176
+// header (64 bytes), a bucket, a timer, and allocation rounding. For 33-byte keys with values of 10
+// to 512 bytes, the resulting estimate is within 10% of the actual memory usage; see
+// TestSizeTracksMemoryGrowth.
+const entryOverhead = 100
 
-// Entry is a key with its value, expire time and version. It is guarded by the store's lock, so it
-// must be used only inside the View or Update that returned it. The result of Value remains valid
-// after the lock is released.
+// Entry is a handle to a key with its value, expire time and version. It must be used only inside
+// the View or Update that returned it. If the key is removed, the handle stays valid until the
+// command completes or is undone. Two handles to one key need not be equal. The results of its
+// methods remain valid indefinitely.
 type Entry struct {
-	hash     uint64
-	next     *Entry    // next entry in the bucket
-	keyspace *keyspace // nil once the entry is removed
-	key      string
-	state
-	// timer is armed if and only if nextExpiry() > 0. It is stored inline to give the garbage
-	// collector fewer objects to scan.
-	timer  entryTimer
-	access atomic.Int64 // holds an accessInfo
+	entry
+	meter  *Meter // charged for copies of the value
+	pruned *Value // replaces the stored value if that has expired fields; see Reader.withoutExpired
 }
 
-type entryTimer = ttl.Timer[*Entry]
+// entry locates a key's slot, which holds a header followed by the key. The zero entry stands for a
+// missing key. An entry must not be retained after the store's lock is released, because the slot
+// may then be moved or unmapped.
+type entry struct {
+	*header
+	keys *keyspace
+	ref  slab.Ref
+}
+
+// header is the fixed-size part of a key's slot. It must not contain pointers.
+type header struct {
+	hash uint64
+	next slab.Ref // next entry in the bucket
+	// timer is armed if and only if the entry is linked and nextExpiry() > 0.
+	timer ttl.Timer
+	state
+	access atomic.Int64 // holds an accessInfo
+	undo   uint32       // index of the entry's latest undo record, if it has one
+	keyLen uint16       // longKey if the slot holds an index into keyspace.longKeys instead
+	linked bool         // the entry is in its keyspace's table
+}
 
 // state is the mutable, replicated part of an entry.
 type state struct {
-	value      Value
-	sum        uint64 // cached checksum of value
-	expireTime int64  // in ms; 0 if the key has no TTL
+	value      storedValue
+	expireTime int64 // in ms; 0 if the key has no TTL
 	version    uint64
+	sum        uint64 // cached checksum of value
 }
 
 // Key returns the name of the key.
-func (e *Entry) Key() string { return e.key }
+func (e *Entry) Key() string { return e.keyString() }
 
-// Value returns the value, which remains valid and immutable after the lock is released.
-func (e *Entry) Value() Value { return e.value.clipped() }
+// Value returns the value, which is immutable. A value of up to MaxCopied bytes is copied, and the
+// copy is charged as work, so a command that reads many values must check Meter.Left as it goes.
+func (e *Entry) Value() Value {
+	if e.pruned != nil {
+		return *e.pruned
+	}
+	e.meter.Spend(int64(e.value.size))
+	return e.keys.export(e.value)
+}
+
+// borrow returns the value without copying it; see storage.borrow.
+func (e *Entry) borrow() Value {
+	if e.pruned != nil {
+		return *e.pruned
+	}
+	return e.keys.borrow(e.value)
+}
 
 // Type returns the type of the value.
-func (e *Entry) Type() Type { return e.value.typ }
+func (e *Entry) Type() Type { return e.value.typ() }
 
 // Len returns the number of elements in a collection, or 0 for a string.
-func (e *Entry) Len() int { return e.value.Len() }
+func (e *Entry) Len() int { return e.borrow().Len() }
 
 // StringLen returns the length of a string value in bytes.
-func (e *Entry) StringLen() int { return int(e.value.size) }
+func (e *Entry) StringLen() int { return int(e.borrow().size) }
 
 // ExpireTime returns the cluster time (ms) at which the key expires, or 0 if it has no TTL.
 func (e *Entry) ExpireTime() int64 { return e.expireTime }
@@ -61,29 +92,65 @@ func (e *Entry) Version() uint64 { return e.version }
 // Size returns the memory usage of the key and its value in bytes, as reported by MEMORY USAGE. It
 // depends only on the contents, so it is the same on every node.
 func (e *Entry) Size() int64 {
-	return entryOverhead + int64(len(e.key)) + e.value.memory()
+	v := e.borrow()
+	return entryOverhead + int64(len(e.key())) + v.memory()
+}
+
+// handleChunk is the number of handles that a Reader allocates at a time.
+const handleChunk = 32
+
+// handle returns a handle to e, or nil if e is the zero entry.
+func (r *Reader) handle(e entry) *Entry {
+	if e.header == nil {
+		return nil
+	}
+	if len(r.handles) == cap(r.handles) {
+		r.handles = make([]Entry, 0, handleChunk)
+	}
+	r.handles = append(r.handles, Entry{entry: e, meter: &r.Meter})
+	return &r.handles[len(r.handles)-1]
+}
+
+// dropHandles invalidates the reader's handles so that their memory can be reused.
+func (r *Reader) dropHandles() {
+	clear(r.handles)
+	r.handles = r.handles[:0]
+}
+
+// size returns the memory usage of the key and its value, and the part of it that is on the Go heap.
+func (e entry) size() usage {
+	u := usage{total: entryOverhead + int64(e.keyLen) + int64(e.value.size)}
+	if e.keyLen == longKey {
+		u.total -= longKey
+		u.heap = int64(len(e.key()))
+	}
+	if e.value.onHeap() {
+		u.heap += e.keys.large.at(e.value.ref).memory()
+	}
+	u.total += u.heap
+	return u
 }
 
 // nextExpiry returns the earliest expire time of the key and its fields, or 0 if none has a TTL.
-func (e *Entry) nextExpiry() int64 {
-	if !e.value.hasTTLs {
+func (e entry) nextExpiry() int64 {
+	if !e.value.hasTTLs() {
 		return e.expireTime
 	}
 	return e.nextHashExpiry()
 }
 
 // nextHashExpiry is the slow path of nextExpiry, for hashes with field TTLs.
-func (e *Entry) nextHashExpiry() int64 {
-	if fieldExpiry := e.value.nextFieldExpiry(); e.expireTime == 0 || fieldExpiry < e.expireTime {
+func (e entry) nextHashExpiry() int64 {
+	if fieldExpiry := e.keys.borrow(e.value).nextFieldExpiry(); e.expireTime == 0 || fieldExpiry < e.expireTime {
 		return fieldExpiry
 	}
 	return e.expireTime
 }
 
 // anyExpired reports whether the key or any of its fields has expired by the given time.
-func (e *Entry) anyExpired(now int64) bool {
+func (e entry) anyExpired(now int64) bool {
 	expiry := e.nextExpiry()
 	return expiry != 0 && expiry <= now
 }
 
-func (e *Entry) expired(now int64) bool { return e.expireTime != 0 && e.expireTime <= now }
+func (h *header) expired(now int64) bool { return h.expireTime != 0 && h.expireTime <= now }

@@ -17,11 +17,11 @@ type EvictedKey struct {
 // operates on database v.DB, not on the selected database.
 func (tx *Tx) Evict(v EvictedKey) bool {
 	e := tx.store.dbs[v.DB].keys.findVersion(v.Hash, v.Version)
-	if e == nil || tx.defersExpiry() {
+	if e.header == nil || tx.defersExpiry() {
 		return false
 	}
 	tx.remove(e)
-	tx.events = append(tx.events, Event{Class: ClassEvicted, Name: "evicted", DB: v.DB, Key: e.key})
+	tx.notify(ClassEvicted, "evicted", v.DB, e.key())
 	return true
 }
 
@@ -74,6 +74,9 @@ func (s *Store) MaxMemory() int64 { return s.memory.limit.Load() }
 // behind a slow Update.
 func (s *Store) Used() int64 { return s.used.Load() }
 
+// HeapUsed returns the part of Used that is on the Go heap rather than in slabs. It is lock-free.
+func (s *Store) HeapUsed() int64 { return s.memory.heap.Load() }
+
 // SetCeiling sets the dataset size above which AboveCeiling returns true. Unlike
 // Settings.MaxMemory, the ceiling is local to this node.
 func (s *Store) SetCeiling(bytes int64) {
@@ -83,19 +86,25 @@ func (s *Store) SetCeiling(bytes int64) {
 	s.updatePressure()
 }
 
-// AboveCeiling reports whether the dataset size exceeds the ceiling. It is lock-free.
+// AboveCeiling reports whether the dataset size exceeds the ceiling or the capacity of the slabs,
+// which is 96 GiB. It is lock-free.
 func (s *Store) AboveCeiling() bool { return s.memory.aboveCeiling.Load() }
 
-// updatePressure refreshes Used, Pressure and AboveCeiling. The last two are written only when they
+// updatePressure refreshes the lock-free memory statistics. All but Used are written only when they
 // change, because connections on every CPU read them.
 func (s *Store) updatePressure() {
-	s.used.Store(*s.total)
-	if above := *s.total > s.memory.ceiling.Load(); s.memory.aboveCeiling.Load() != above {
+	used := *s.total
+	s.used.Store(used.total)
+	if s.HeapUsed() != used.heap {
+		s.memory.heap.Store(used.heap)
+	}
+	above := used.total > s.memory.ceiling.Load() || used.total-used.heap > maxSlabData
+	if s.memory.aboveCeiling.Load() != above {
 		s.memory.aboveCeiling.Store(above)
 	}
 	pressure, maxMemory := NoPressure, s.sys.Settings.MaxMemory
 	// During an import, eviction is left to the import source.
-	if maxMemory > 0 && *s.total > maxMemory && !s.sys.Ownership.Replicating() {
+	if maxMemory > 0 && used.total > maxMemory && !s.sys.Ownership.Replicating() {
 		pressure = OutOfMemory
 		if p, evicts := policies[s.sys.Settings.Policy]; evicts &&
 			slices.ContainsFunc(s.dbs, func(d database) bool { return d.keys.evictable(p) > 0 }) {
@@ -111,9 +120,9 @@ func (s *Store) updatePressure() {
 }
 
 func (s *Store) recountTotal() {
-	*s.total = 0
+	*s.total = usage{}
 	for i := range s.dbs {
-		*s.total += s.dbs[i].keys.bytes
+		s.total.add(s.dbs[i].keys.used, 1)
 	}
 }
 
@@ -175,7 +184,7 @@ func (v *Evictor) Excess() int64 {
 	if s.sys.Settings.MaxMemory == 0 {
 		return 0
 	}
-	return max(0, *s.total-s.sys.Settings.MaxMemory)
+	return max(0, s.total.total-s.sys.Settings.MaxMemory)
 }
 
 // Choose selects keys to evict until their total size reaches need bytes or limit keys have been
@@ -234,7 +243,7 @@ func (v *Evictor) isCurrent(s *candidate, now int64) bool {
 		return false
 	}
 	e := v.store.dbs[s.DB].keys.findVersion(s.Hash, s.Version)
-	return e != nil && v.score(e, now) >= s.score
+	return e.header != nil && v.score(e, now) >= s.score
 }
 
 // sample adds up to n keys from one database to the pool and reports whether any key is evictable.
@@ -265,12 +274,12 @@ func (v *Evictor) sample(now int64, n int) bool {
 
 // consider adds a key to the pool, unless the key was already chosen or the pool is full of better
 // candidates.
-func (v *Evictor) consider(db int, e *Entry, now int64) {
+func (v *Evictor) consider(db int, e entry, now int64) {
 	id := EvictedKey{DB: db, Hash: e.hash, Version: e.version}
 	if _, again := v.chosen[id]; again || slices.ContainsFunc(v.pool, func(s candidate) bool { return s.EvictedKey == id }) {
 		return
 	}
-	key := candidate{EvictedKey: id, size: e.Size(), score: v.score(e, now)}
+	key := candidate{EvictedKey: id, size: e.size().total, score: v.score(e, now)}
 	at, _ := slices.BinarySearchFunc(v.pool, key.score, func(s candidate, score int64) int { return cmp.Compare(s.score, score) })
 	if len(v.pool) < poolSize {
 		v.pool = slices.Insert(v.pool, at, key)
@@ -281,7 +290,7 @@ func (v *Evictor) consider(db int, e *Entry, now int64) {
 }
 
 // score ranks a key for eviction. The key with the highest score is evicted first.
-func (v *Evictor) score(e *Entry, now int64) int64 {
+func (v *Evictor) score(e entry, now int64) int64 {
 	const idleBits = 48
 	u := accessInfo(e.access.Load())
 	idle := min(max(0, now-u.at()), 1<<idleBits-1)

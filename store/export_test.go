@@ -3,13 +3,15 @@ package store
 import (
 	"fmt"
 	"math/bits"
-	"unsafe"
+
+	"github.com/holdfast/holdfast/internal/sys/slab"
 )
 
-// EntrySize is the size of an Entry in bytes.
-const EntrySize = unsafe.Sizeof(Entry{})
+// HeaderSize is the size of the fixed part of a key's slot, in bytes.
+const HeaderSize = headerSize
 
-// CheckInvariants checks that the tables, the TTL index and the checksums are consistent.
+// CheckInvariants checks that the tables, the TTL index and the checksums are consistent, and that no
+// memory has leaked.
 func (s *Store) CheckInvariants() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -21,13 +23,13 @@ func (s *Store) CheckInvariants() error {
 	return nil
 }
 
-// FreezeInChunks is like Freeze but forces 2^bits chunks. The store must have no other views.
+// FreezeInChunks is like Freeze but forces 2^bits chunks.
 func (s *Store) FreezeInChunks(bits int) *Frozen {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := s.freeze()
 	for _, part := range f.dbs {
-		part.keys.chunks = chunks{bits: bits, copiedAt: make([]uint64, 1<<bits)}
+		part.chunkBits = bits
 	}
 	return f
 }
@@ -37,7 +39,7 @@ func (s *Store) EventBuffer() []Event { return s.tx.events[:cap(s.tx.events)] }
 
 func (ks *keyspace) check(sd *seeds) error {
 	if ks.table == nil {
-		if ks.len != 0 || ks.bytes != 0 || ks.digest != 0 {
+		if ks.len != 0 || ks.used != (usage{}) || ks.digest != 0 {
 			return fmt.Errorf("%d keys without a table", ks.len)
 		}
 		return nil
@@ -55,14 +57,14 @@ func (ks *keyspace) check(sd *seeds) error {
 		}
 		found := 0
 		for b := range sh.buckets {
-			for e := sh.buckets[b]; e != nil; e = e.next {
+			for e := ks.entry(sh.buckets[b]); e.header != nil; e = ks.entry(e.next) {
 				found++
 				digest += e.digest()
 				if e.expireTime != 0 {
 					expiring++
 				}
 				if err := ks.checkEntry(sd, e, i, b); err != nil {
-					return fmt.Errorf("shard %d, bucket %d, key %q: %w", i, b, e.key, err)
+					return fmt.Errorf("shard %d, bucket %d, key %q: %w", i, b, e.key(), err)
 				}
 			}
 		}
@@ -76,7 +78,57 @@ func (ks *keyspace) check(sd *seeds) error {
 		return fmt.Errorf("%d keys, %d expiring, digest %x; recorded as %d, %d, %x",
 			n, expiring, digest, ks.len, ks.expiring, ks.digest)
 	}
+	return ks.checkStorage()
+}
+
+// checkStorage checks that everything allocated belongs to an entry, and that the sizes add up.
+func (ks *keyspace) checkStorage() error {
+	var entries []entry
+	for i := range ks.table.shards {
+		entries = ks.inOrder(entries, ks.table.shards[i].buckets)
+	}
+	var used usage
+	var allocated, large, longKeys, armed int
+	for _, e := range entries {
+		used.add(e.size(), 1)
+		allocated += len(ks.arena.Bytes(e.ref))
+		if e.value.size > 0 {
+			allocated += len(ks.arena.Bytes(slab.Ref(e.value.ref)))
+		}
+		if e.value.onHeap() {
+			large++
+		}
+		if e.keyLen == longKey {
+			longKeys++
+		}
+		if e.timer != 0 {
+			armed++
+		}
+	}
+	got := [...]int{int(ks.arena.Usage().Allocated), ks.large.count(), ks.longKeys.count(), ks.timers.Len()}
+	if want := [...]int{allocated, large, longKeys, armed}; got != want || used != ks.used {
+		return fmt.Errorf("slab bytes, large values, long keys and timers are %v, want %v; usage is %v, want %v", got, want, ks.used, used)
+	}
 	return nil
+}
+
+func (r *registry[T]) count() int { return int(r.len) - len(r.free) }
+
+// Retired returns the number of dropped keyspaces that still hold memory.
+func (s *Store) Retired() int {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return len(s.retired)
+}
+
+// ForceCompaction starts a compaction pass in every database, however little it would reclaim.
+func (s *Store) ForceCompaction() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, d := range s.dbs {
+		d.keys.arena.Drain()
+		d.keys.compaction = compaction{running: true}
+	}
 }
 
 func (sh *shard) checkSize() error {
@@ -87,16 +139,15 @@ func (sh *shard) checkSize() error {
 	return nil
 }
 
-func (ks *keyspace) checkEntry(sd *seeds, e *Entry, shard, bucket int) error {
-	armed := e.timer.Deadline() == e.nextExpiry()
+func (ks *keyspace) checkEntry(sd *seeds, e entry, shard, bucket int) error {
 	switch {
-	case e.hash != sd.hash([]byte(e.key)) || shardOf(e.hash) != shard || ks.table.shards[shard].bucketOf(e.hash) != bucket:
+	case e.hash != sd.hash([]byte(e.key())) || shardOf(e.hash) != shard || ks.table.shards[shard].bucketOf(e.hash) != bucket:
 		return fmt.Errorf("entry is in the wrong bucket for hash %x", e.hash)
-	case e.keyspace != ks:
-		return fmt.Errorf("entry points to the wrong keyspace")
-	case e.sum != e.value.recomputedSum(sd.value):
+	case !e.linked:
+		return fmt.Errorf("entry is not marked as linked")
+	case e.sum != ks.borrow(e.value).recomputedSum(sd.value):
 		return fmt.Errorf("checksum %x does not match the value", e.sum)
-	case e.nextExpiry() != 0 && !armed, e.nextExpiry() == 0 && e.timer.Deadline() != 0:
+	case ks.timers.Deadline(e.ref) != e.nextExpiry():
 		return fmt.Errorf("expire time %d does not match the timer", e.expireTime)
 	}
 	return nil

@@ -11,12 +11,17 @@ func (s *Store) Flip(db int, key []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.dbs[db].keys.find(s.seeds.hash(key), key)
-	if e == nil || e.value.size == 0 {
+	if e.header == nil {
 		return false
 	}
-	corrupt := slices.Clone(e.value.Bytes())
+	v := e.keys.borrow(e.value)
+	if v.size == 0 {
+		return false
+	}
+	corrupt := slices.Clone(v.Bytes())
 	corrupt[len(corrupt)/2] ^= 1
-	e.value.data = &corrupt[0]
-	e.value.capacity = e.value.size
+	v.data = &corrupt[0]
+	e.keys.free(e.value)
+	e.value = e.keys.put(v.clipped())
 	return true
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"math/bits"
@@ -64,7 +65,7 @@ type DBMeta struct {
 }
 
 // Frozen is a point-in-time view of the entire store. A reader of the view holds the store's lock
-// only while copying a few hundred keys at a time. A Frozen is not safe for concurrent use and must
+// only while copying a few dozen keys at a time. A Frozen is not safe for concurrent use and must
 // be released.
 type Frozen struct {
 	store   *Store
@@ -79,47 +80,50 @@ type Frozen struct {
 	unloaded bool
 }
 
-// frozenDB is the frozen view of one database. The store's lock guards the "next" and "copies"
+// frozenDB is the frozen view of one database. The store's lock guards the "next" and "saved"
 // fields. The view's goroutine modifies them under the shared lock, and writers modify them under
 // the exclusive lock.
 type frozenDB struct {
-	number   uint64 // sequence number of the freeze
 	keys     *keyspace
 	len      int
 	epoch    uint64
 	removals []uint64 // shared with the keyspace, so it must not be modified
 	used     bool     // Each has been called
 
-	next   int              // first chunk that Each has not read
-	copies map[int][]record // old contents of chunks that changed before Each read them
+	// maxVersion is the highest version that existed at the freeze. An entry with a higher version
+	// has changed since then.
+	maxVersion uint64
+	// The view is read one chunk at a time. A chunk is a range of hashes within one shard.
+	chunkBits int              // number of hash bits that select a chunk
+	next      int              // first chunk that Each has not read
+	saved     map[int][]record // for each unread chunk, the old contents of the keys that changed
 }
 
-// chunks divides a keyspace into hash ranges, each within one shard. Copy-on-write for frozen views
-// works one chunk at a time, so the cost of a write barely depends on the number of keys.
-type chunks struct {
-	bits int // number of hash bits that select a chunk
-	// copiedAt holds, for each chunk, the number of the latest freeze that preceded a change to the
-	// chunk. Views with that number or a lower one already have a copy of the chunk if they need
-	// it.
-	copiedAt []uint64
-}
+// chunkLen caps the average number of keys per chunk.
+const chunkLen = 64
 
-// chunkLen caps the average number of keys per chunk, as long as there are at most 16 million keys.
-const chunkLen = 256
-
-func newChunks(n int) chunks {
-	p := chunks{bits: shardBits + min(bits.Len(uint(n/(shardCount*chunkLen))), 4)}
-	p.copiedAt = make([]uint64, 1<<p.bits)
-	return p
-}
-
-func (p *chunks) of(hash uint64) int { return int(hash >> (64 - p.bits)) }
+func (p *frozenDB) chunkOf(hash uint64) int { return int(hash >> (64 - p.chunkBits)) }
 
 type record struct {
+	hash       uint64
 	key        string
 	value      Value
 	expireTime int64
 	version    uint64
+}
+
+// record returns a copy of the entry, which is allocated from b. If withValue is false, the value is
+// included only if it determines whether the key has expired.
+func (e entry) record(b *buffer, withValue bool) record {
+	rec := record{hash: e.hash, key: e.exportKey(b), expireTime: e.expireTime, version: e.version}
+	if withValue || e.value.hasTTLs() {
+		rec.value = e.keys.exportTo(b, e.value)
+	}
+	return rec
+}
+
+func compareRecords(a, b record) int {
+	return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(a.key, b.key))
 }
 
 // Freeze returns a view of the current state. It holds the exclusive lock for a time that does not
@@ -131,22 +135,18 @@ func (s *Store) Freeze() *Frozen {
 }
 
 func (s *Store) freeze() *Frozen {
-	s.freezes++
 	f := &Frozen{store: s, system: s.sys, seeds: s.seeds, digest: s.digestLocked(), now: s.sys.Timestamp, waiters: s.waiters.list(), dbs: make([]*frozenDB, len(s.dbs))}
 	f.unloaded = s.Unloaded()
 	for i := range s.dbs {
 		keys := s.dbs[i].keys
 		f.dbs[i] = &frozenDB{
-			number: s.freezes, keys: keys, len: keys.len, epoch: s.dbs[i].epoch, removals: keys.removals,
+			keys: keys, len: keys.len, epoch: s.dbs[i].epoch, removals: keys.removals.versions,
+			maxVersion: keys.maxVersion, chunkBits: shardBits + bits.Len(uint(keys.len/(shardCount*chunkLen))),
 		}
-		keys.removalsShared = keys.removals != nil
-		if keys.len == 0 {
-			continue
+		keys.removals.shared = keys.removals.versions != nil
+		if keys.len > 0 {
+			keys.views = append(keys.views, f.dbs[i])
 		}
-		if len(keys.views) == 0 {
-			keys.chunks = newChunks(keys.len)
-		}
-		keys.views = append(keys.views, f.dbs[i])
 	}
 	return f
 }
@@ -188,7 +188,23 @@ var errUsed = errors.New("store: this database has already been read from the fr
 // Each calls fn for every key in database db, in hash order, without holding the lock. It stops at
 // the first error from fn and returns that error. Because it frees the keys as it goes, Each can be
 // called only once per database.
-func (f *Frozen) Each(db int, fn func(rec Record) error) error {
+//
+// The records share a few large allocations, so retaining one also retains some of its neighbors.
+func (f *Frozen) Each(db int, fn func(rec Record) error) error { return f.each(db, new(buffer), fn) }
+
+// EachKey is like Each, but passes only the names of the keys that are live at the view's time. It
+// is cheaper because it does not copy the values. Only one of the two can be called per database.
+func (f *Frozen) EachKey(db int, fn func(key string) error) error {
+	return f.each(db, nil, func(rec Record) error {
+		if !rec.Live(f.now) {
+			return nil
+		}
+		return fn(rec.Key)
+	})
+}
+
+// each implements Each if copies is set, and EachKey otherwise.
+func (f *Frozen) each(db int, copies *buffer, fn func(rec Record) error) error {
 	part := f.dbs[db]
 	if part.used {
 		return errUsed
@@ -199,7 +215,7 @@ func (f *Frozen) Each(db int, fn func(rec Record) error) error {
 	}
 	var batch []record
 	for done := false; !done; {
-		batch, done = f.readChunk(part, batch[:0])
+		batch, done = f.readChunk(part, batch[:0], copies)
 		for i := range batch {
 			r := &batch[i]
 			err := fn(Record{DB: db, Key: r.key, Value: r.value, ExpireTime: r.expireTime, Version: r.version})
@@ -214,82 +230,75 @@ func (f *Frozen) Each(db int, fn func(rec Record) error) error {
 
 // readChunk appends the records of the next non-empty chunk to batch and reports whether that chunk
 // was the last.
-func (f *Frozen) readChunk(part *frozenDB, batch []record) (records []record, done bool) {
+func (f *Frozen) readChunk(part *frozenDB, batch []record, copies *buffer) (records []record, done bool) {
 	f.store.mu.RLock()
 	defer f.store.mu.RUnlock()
-	copiedAt := part.keys.chunks.copiedAt
-	for part.next < len(copiedAt) && len(batch) == 0 {
-		i := part.next
-		part.next++
-		if copiedAt[i] < part.number { // unchanged since the freeze
-			batch = part.keys.appendRecords(batch, i)
-		} else if copied, ok := part.copies[i]; ok {
-			batch = append(batch, copied...)
-			delete(part.copies, i)
-		}
-	}
-	return batch, part.next == len(copiedAt)
-}
-
-// Release frees the view. It is idempotent and briefly takes the exclusive lock.
-func (f *Frozen) Release() {
-	f.store.mu.Lock()
-	defer f.store.mu.Unlock()
-	for _, part := range f.dbs {
-		keys := part.keys
-		keys.views = slices.DeleteFunc(keys.views, func(p *frozenDB) bool { return p == part })
-		part.copies, part.used = nil, true
-		if len(keys.views) == 0 {
-			keys.chunks = chunks{}
-		}
-	}
-}
-
-// beforeChange must be called before the key with this hash changes. It copies the key's chunk for
-// the views that have not yet read that chunk.
-func (ks *keyspace) beforeChange(hash uint64) {
-	if len(ks.views) != 0 {
-		ks.copyChunk(ks.chunks.of(hash))
-	}
-}
-
-func (ks *keyspace) copyChunk(i int) {
-	copiedAt := &ks.chunks.copiedAt[i]
-	var copied []record
-	for _, part := range ks.views {
-		if part.number <= *copiedAt || i < part.next {
-			continue
-		}
-		if copied == nil {
-			if copied = ks.appendRecords(nil, i); len(copied) == 0 {
-				break
+	var buf [2 * chunkLen]entry
+	chunks := 1 << part.chunkBits
+	for ; part.next < chunks && len(batch) == 0; part.next++ {
+		for _, e := range part.keys.chunk(buf[:0], part.next, part.chunkBits) {
+			if e.version <= part.maxVersion && part.chunkOf(e.hash) == part.next {
+				batch = append(batch, e.record(copies, copies != nil))
 			}
 		}
-		if part.copies == nil {
-			part.copies = make(map[int][]record)
+		if saved, ok := part.saved[part.next]; ok {
+			batch = append(batch, saved...)
+			slices.SortFunc(batch, compareRecords)
+			// A key is both saved and unchanged if its change was undone.
+			batch = slices.CompactFunc(batch, func(a, b record) bool { return a.key == b.key })
+			delete(part.saved, part.next)
 		}
-		part.copies[i] = copied
 	}
-	*copiedAt = ks.views[len(ks.views)-1].number
+	return batch, part.next == chunks
 }
 
-// appendRecords appends copies of the entries in chunk i to dst, in hash order.
-func (ks *keyspace) appendRecords(dst []record, i int) []record {
-	rest := 64 - ks.chunks.bits
+// chunk appends to dst, in order, the entries of the buckets that cover the hashes whose top bits
+// are i. A bucket may span several chunks.
+func (ks *keyspace) chunk(dst []entry, i, bits int) []entry {
+	rest := 64 - bits
 	first := uint64(i) << rest
 	sh := &ks.table.shards[shardOf(first)]
 	if sh.len == 0 {
 		return dst
 	}
-	from, to := sh.bucketOf(first), sh.bucketOf(first|(1<<rest-1))+1
-	dst = slices.Grow(dst, to-from)
-	var buf [16]*Entry
-	for b := from; b < to; b++ {
-		for _, e := range sh.inOrder(buf[:0], b, b+1) {
-			if ks.chunks.of(e.hash) == i { // a bucket may span several chunks
-				dst = append(dst, record{key: e.key, value: e.value.clipped(), expireTime: e.expireTime, version: e.version})
-			}
-		}
+	return ks.inOrder(dst, sh.buckets[sh.bucketOf(first):sh.bucketOf(first|(1<<rest-1))+1])
+}
+
+// Release frees the view. It is idempotent and briefly takes the exclusive lock.
+func (f *Frozen) Release() {
+	f.store.mu.Lock()
+	for _, part := range f.dbs {
+		part.keys.views = slices.DeleteFunc(part.keys.views, func(p *frozenDB) bool { return p == part })
+		part.saved, part.used = nil, true
 	}
-	return dst
+	f.store.mu.Unlock()
+	if f.store.closed.Load() {
+		f.store.ReleaseDropped()
+	}
+}
+
+// beforeChange must be called before a linked entry changes or is unlinked. It saves the entry for
+// the views that contain it and have not read it yet.
+func (ks *keyspace) beforeChange(e entry) {
+	if len(ks.views) != 0 {
+		ks.save(e)
+	}
+}
+
+func (ks *keyspace) save(e entry) {
+	var rec *record
+	for _, part := range ks.views {
+		i := part.chunkOf(e.hash)
+		if e.version > part.maxVersion || i < part.next ||
+			slices.ContainsFunc(part.saved[i], func(r record) bool { return r.hash == e.hash && r.key == e.key() }) {
+			continue
+		}
+		if rec == nil {
+			rec = new(e.record(nil, true))
+		}
+		if part.saved == nil {
+			part.saved = map[int][]record{}
+		}
+		part.saved[i] = append(part.saved[i], *rec)
+	}
 }

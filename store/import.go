@@ -113,4 +113,4 @@ func (r *Reader) HasPassed(expireTime int64) bool { return expireTime <= r.now &
 func (r *Reader) defersExpiry() bool { return r.tx != nil && r.store.sys.Ownership.Replicating() }
 
 // expired reports whether the entry or any of its fields must be treated as expired.
-func (r *Reader) expired(e *Entry) bool { return e.anyExpired(r.now) && !r.defersExpiry() }
+func (r *Reader) expired(e entry) bool { return e.anyExpired(r.now) && !r.defersExpiry() }

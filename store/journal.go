@@ -17,9 +17,12 @@ type ChangeKind uint8
 
 // Kinds of changes.
 const (
-	ChangedKey ChangeKind = iota // Key in database DB changed from Before to After
-	FlushedDB                    // database DB was flushed
-	SwappedDBs                   // databases DB and Other were swapped
+	// ChangedKey means that Key in database DB changed from Before to After. If the key was removed,
+	// Before is set only if the value was too large to be copied; see MaxCopied.
+	ChangedKey ChangeKind = iota
+	ChangedTTL            // only the ExpireTime of Key in database DB changed; the Values are not set
+	FlushedDB             // database DB was flushed
+	SwappedDBs            // databases DB and Other were swapped
 	// ChangedLibraries means that the function libraries changed from Libraries[0] to Libraries[1].
 	ChangedLibraries
 	Published // Text was published to the channel named by Key; Class is the message class
@@ -78,8 +81,8 @@ func (tx *Tx) flushJournals() {
 // merges coalesces the changes that scripts make to an entry into one Change. Otherwise the journal
 // would retain every intermediate value.
 type merges struct {
-	last        map[*Entry]int // index in Tx.changes of each entry's last change
-	overwritten []overwritten  // values that UndoTo must restore
+	last        map[entry]int // index in Tx.changes of each entry's last change
+	overwritten []overwritten // values that UndoTo must restore
 }
 
 // overwritten records the value that the After field of a merged change had at a savepoint.
@@ -88,27 +91,49 @@ type overwritten struct {
 	after Content
 }
 
-// journalChange records a key change for the journals. e must still have its previous state.
-func (tx *Tx) journalChange(keys *keyspace, e *Entry, before, after Content) {
-	m := &tx.merges
-	if at, ok := m.last[e]; ok && after.Value.typ != TypeNone {
-		if e.version <= tx.undo.ops {
-			m.overwritten = append(m.overwritten, overwritten{at, tx.changes[at].After})
+// journalChange records that an entry is about to get the given state. before is nil for a new entry
+// and after is nil for a removed one.
+func (tx *Tx) journalChange(e entry, before, after *state) {
+	c := Change{Kind: ChangedKey}
+	if before != nil && after != nil && before.value == after.value {
+		c.Kind = ChangedTTL
+	}
+	if after != nil {
+		c.After = e.keys.content(after, c.Kind == ChangedKey)
+		if tx.merge(e, &c) {
+			return
 		}
-		tx.changes[at].After = after
-		return
 	}
-	db := tx.db
-	if tx.store.dbs[db].keys != keys {
-		db = slices.IndexFunc(tx.store.dbs, func(d database) bool { return d.keys == keys })
+	if before != nil && (after != nil || before.value.onHeap()) {
+		c.Before = e.keys.content(before, c.Kind == ChangedKey)
 	}
-	if tx.held.active {
+	if c.DB, c.Key = tx.db, e.keyString(); tx.store.dbs[c.DB].keys != e.keys {
+		c.DB = slices.IndexFunc(tx.store.dbs, func(d database) bool { return d.keys == e.keys })
+	}
+	if m := &tx.merges; tx.held.active {
 		if m.last == nil {
-			m.last = map[*Entry]int{}
+			m.last = map[entry]int{}
 		}
 		m.last[e] = len(tx.changes)
 	}
-	tx.changes = append(tx.changes, Change{DB: db, Key: e.key, Before: before, After: after})
+	tx.changes = append(tx.changes, c)
+}
+
+// merge folds c into the entry's last change if possible, and reports whether it did.
+func (tx *Tx) merge(e entry, c *Change) bool {
+	m := &tx.merges
+	at, ok := m.last[e]
+	if !ok || tx.changes[at].Kind == ChangedTTL && c.Kind != ChangedTTL {
+		return false
+	}
+	after := &tx.changes[at].After
+	if e.version <= tx.undo.ops {
+		m.overwritten = append(m.overwritten, overwritten{at, *after})
+	}
+	if after.ExpireTime = c.After.ExpireTime; c.Kind == ChangedKey {
+		after.Value = c.After.Value
+	}
+	return true
 }
 
 // unmerge undoes all merges except the first n.
@@ -119,6 +144,10 @@ func (tx *Tx) unmerge(n int) {
 	tx.merges = merges{overwritten: tx.merges.overwritten[:n]}
 }
 
-func (st *state) content() Content {
-	return Content{Value: st.value.clipped(), ExpireTime: st.expireTime}
+func (s *storage) content(st *state, withValue bool) Content {
+	c := Content{ExpireTime: st.expireTime}
+	if withValue {
+		c.Value = s.export(st.value)
+	}
+	return c
 }

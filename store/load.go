@@ -2,7 +2,6 @@ package store
 
 import (
 	"iter"
-	"slices"
 )
 
 // LoadSystem sets a new store's system state and takes ownership of the maps in sys. To restore a
@@ -51,50 +50,37 @@ func (s *Store) LoadDBMeta(db int, meta DBMeta) {
 // LoadRecord adds a key to the store, replacing any key of the same name. The database index rec.DB
 // must be valid. The store takes ownership of rec.Value.
 func (s *Store) LoadRecord(rec Record) {
-	e, keys := s.entryOf(&rec), s.dbs[rec.DB].keys
-	if old := keys.find(e.hash, []byte(rec.Key)); old != nil {
+	keys, key := s.dbs[rec.DB].keys, []byte(rec.Key)
+	hash := s.seeds.hash(key)
+	if old := keys.find(hash, key); old.header != nil {
 		keys.unlink(old)
+		old.free()
 	}
-	s.touch(e, s.sys.Timestamp)
+	e := keys.newEntry(hash, key, state{
+		value: keys.put(rec.Value), sum: rec.Value.sum(s.seeds.value), expireTime: rec.ExpireTime, version: rec.Version,
+	})
+	s.touch(e.header, s.sys.Timestamp)
 	keys.link(e)
-	keys.arm(e, s.sys.Timestamp)
 }
 
 // DigestRecord adds a key to the digest as LoadRecord would, but does not store the key. Afterward,
 // the store may be used only to compute its Digest.
 func (s *Store) DigestRecord(rec Record) {
 	keys := s.dbs[rec.DB].keys
-	keys.digest += s.entryOf(&rec).digest()
+	keys.digest += s.seeds.digest(&rec)
 	keys.len++
 }
 
-func (s *Store) entryOf(rec *Record) *Entry {
-	return &Entry{hash: s.seeds.hash([]byte(rec.Key)), key: rec.Key, state: state{
-		value: rec.Value, sum: rec.Value.sum(s.seeds.value), expireTime: rec.ExpireTime, version: rec.Version,
-	}}
-}
-
-// Unload drops all keys to free memory for the state that Replace will install. Users and the rest
-// of the system state remain in effect. Until Replace is called, Unloaded returns true and Update
-// must not be called.
-//
-// The returned function reports whether a frozen view still holds the old keys. The function keeps
-// those keys alive, so the caller should not retain it for long.
-func (s *Store) Unload() (pinned func() bool) {
+// Unload drops all keys to make room for the state that Replace will install; ReleaseDropped frees
+// their memory. Users and the rest of the system state remain in effect. Until Replace is called,
+// Unloaded returns true and Update must not be called.
+func (s *Store) Unload() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, j := range s.journals {
-		j.Lost()
-	}
-	old, empty := s.dbs, New(len(s.dbs))
-	s.dbs, s.total = empty.dbs, empty.total
+	s.retireAll()
+	s.dbs, s.total = newDatabases(len(s.dbs))
 	s.published.unloaded.Store(true)
 	s.updatePressure()
-	return func() bool {
-		s.mu.RLock()
-		defer s.mu.RUnlock()
-		return slices.ContainsFunc(old, func(d database) bool { return len(d.keys.views) > 0 })
-	}
 }
 
 // Unloaded reports whether the keys have been dropped by Unload. It is lock-free.

@@ -116,7 +116,26 @@ func newPair(t *testing.T, seed uint64, keys int) *pair {
 	return p
 }
 
-func (p *pair) randomKey() string { return fmt.Sprintf("key:%d", p.rnd.IntN(p.keys)) }
+// randomKey returns a key name. Some are around the length at which keys move to the Go heap.
+func (p *pair) randomKey() string {
+	n := p.rnd.IntN(p.keys)
+	if n%8 == 2 {
+		return fmt.Sprintf("%0*d", 1020+n%7, n)
+	}
+	return fmt.Sprintf("key:%d", n)
+}
+
+// randomString returns a value. Some are empty, and some are around the size at which values move
+// to the Go heap.
+func (p *pair) randomString() string {
+	switch p.rnd.IntN(8) {
+	case 0:
+		return ""
+	case 1, 2, 3:
+		return fmt.Sprintf("%0*d", store.MaxCopied-4+p.rnd.IntN(6), p.rnd.Uint32())
+	}
+	return fmt.Sprint("value", p.rnd.Uint32())
+}
 
 func (p *pair) randomExpireTime() int64 {
 	switch p.rnd.IntN(6) {
@@ -227,9 +246,27 @@ func (p *pair) step(tx *store.Tx, db int) {
 		}
 	case 16, 17, 18, 19, 20, 21, 22:
 		p.change(tx, db, key)
+	case 23, 24, 25:
+		tx.BeginNested(db)
+		p.model.ops++
+	case 26:
+		p.move(tx, db, key)
 	default:
 		p.set(tx, db, key)
 	}
+}
+
+func (p *pair) move(tx *store.Tx, db int, key string) {
+	e := tx.Peek([]byte(key))
+	k, live := p.model.touch(db, key, p.now)
+	if !live {
+		return
+	}
+	toDB, to := p.rnd.IntN(modelDBs), p.randomKey()
+	tx.Move(e, toDB, []byte(to))
+	p.model.remove(db, key)
+	p.model.touch(toDB, to, p.now)
+	p.model.put(toDB, to, k)
 }
 
 func (p *pair) flush(db int) {
@@ -323,7 +360,7 @@ func (p *pair) change(tx *store.Tx, db int, key string) {
 }
 
 func (p *pair) set(tx *store.Tx, db int, key string) {
-	k, expireTime := modelKey{typ: store.TypeString, value: fmt.Sprint("value", p.rnd.Uint32())}, p.randomExpireTime()
+	k, expireTime := modelKey{typ: store.TypeString, value: p.randomString()}, p.randomExpireTime()
 	v := store.StringValue([]byte(k.value))
 	if typ := store.TypeString + store.Type(p.rnd.IntN(8)); typ > store.TypeString && typ <= store.TypeSortedSet {
 		sys := tx.System()
@@ -463,7 +500,7 @@ func (p *pair) checkView(f frozenPair) {
 }
 
 // A Store matches a map-based model after any sequence of commands, undos, delayed reads of frozen
-// views, and restores.
+// views, compactions and restores.
 func TestStoreMatchesModel(t *testing.T) {
 	testkit.SkipIfRace(t)
 	for _, keys := range []int{1, 3, 40, 1000} {
@@ -487,12 +524,19 @@ func TestStoreMatchesModel(t *testing.T) {
 						}
 					case 2:
 						p.restore()
+					case 3, 4, 5, 6:
+						p.store.ForceCompaction()
+					default:
+						p.store.Compact()
 					}
 				}
 				for _, f := range p.frozen {
 					p.checkView(f)
 				}
 				p.check()
+				if p.store.Close(); p.store.Retired() != 0 {
+					t.Errorf("%d keyspaces hold memory after Close", p.store.Retired())
+				}
 			})
 		}
 	}

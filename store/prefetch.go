@@ -1,5 +1,7 @@
 package store
 
+import "github.com/holdfast/holdfast/internal/sys/slab"
+
 const prefetchBatch = 64
 
 // Prefetch warms the CPU caches with the memory needed to look up the given keys. A lookup is a
@@ -12,25 +14,17 @@ func (r *Reader) Prefetch(keys [][]byte) {
 		return
 	}
 	var hashes [prefetchBatch]uint64
-	var heads [prefetchBatch]*Entry
+	var heads [prefetchBatch]slab.Ref
 	for len(keys) > 0 {
 		n := min(len(keys), prefetchBatch)
 		for i, key := range keys[:n] {
 			hashes[i] = r.store.seeds.hash(key)
 		}
-		ks.heads(hashes[:n], heads[:n])
-		touchEntries(heads[:n])
-		keys = keys[n:]
-	}
-}
-
-// heads sets into[i] to the first entry in the bucket for hashes[i].
-func (ks *keyspace) heads(hashes []uint64, into []*Entry) {
-	for i, hash := range hashes {
-		into[i] = nil
-		if sh := &ks.table.shards[shardOf(hash)]; sh.len > 0 {
-			into[i] = sh.buckets[sh.bucketOf(hash)]
+		for i, hash := range hashes[:n] {
+			heads[i] = ks.head(hash)
 		}
+		ks.touchEntries(heads[:n])
+		keys = keys[n:]
 	}
 }
 
@@ -38,21 +32,16 @@ func (ks *keyspace) heads(hashes []uint64, into []*Entry) {
 // on all of these reads, so that the compiler cannot eliminate them.
 //
 //go:noinline
-func touchEntries(entries []*Entry) (sum uint64) {
-	for _, e := range entries {
-		if e != nil {
-			sum += e.hash + uint64(e.value.size) // the two fields are in different cache lines
+func (ks *keyspace) touchEntries(refs []slab.Ref) (sum uint64) {
+	for _, ref := range refs {
+		if ref != 0 {
+			slot := ks.arena.Bytes(ref)
+			sum += uint64(slot[0]) + uint64(slot[headerSize-1]) + uint64(slot[len(slot)-1])
 		}
 	}
-	for _, e := range entries {
-		if e == nil {
-			continue
-		}
-		if len(e.key) > 0 {
-			sum += uint64(e.key[0])
-		}
-		if e.value.size > 0 {
-			sum += uint64(*e.value.data)
+	for _, ref := range refs {
+		if e := ks.entry(ref); e.header != nil && e.value.size > 0 {
+			sum += uint64(ks.arena.Bytes(slab.Ref(e.value.ref))[0])
 		}
 	}
 	return sum

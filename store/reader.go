@@ -20,9 +20,9 @@ type Reader struct {
 	tx       *Tx // the enclosing Tx; nil inside View
 	now      int64
 	db       int
-	seen     lookups  // collected only inside View
-	noTouch  bool     // see SetNoTouch
-	scratch  []*Entry // buffer reused by Scan
+	seen     lookups // collected only inside View
+	noTouch  bool    // see SetNoTouch
+	handles  []Entry // see the handle method
 	lastUser userCache
 }
 
@@ -58,7 +58,7 @@ func (r *Reader) Find(key []byte) *Entry {
 	e := r.Peek(key)
 	if e != nil {
 		if !r.noTouch {
-			r.store.touch(e, r.now)
+			r.store.touch(e.header, r.now)
 		}
 	} else if r.tx == nil && r.store.views.onMiss != nil && strings.Contains(r.store.sys.Settings.NotifyEvents, "m") {
 		r.seen.misses = append(r.seen.misses, Event{Class: ClassKeyMiss, Name: "keymiss", DB: r.db, Key: string(key)})
@@ -70,11 +70,15 @@ func (r *Reader) Find(key []byte) *Entry {
 func (r *Reader) Peek(key []byte) *Entry { return r.lookup(r.store.seeds.hash(key), key) }
 
 func (r *Reader) lookup(hash uint64, key []byte) *Entry {
-	e := r.keys().find(hash, key)
-	if e != nil && r.expired(e) {
+	return r.live(r.keys().find(hash, key))
+}
+
+// live returns a handle to e without its expired fields, or nil if nothing is left of e.
+func (r *Reader) live(e entry) *Entry {
+	if e.header != nil && r.expired(e) {
 		return r.handleExpired(e)
 	}
-	return e
+	return r.handle(e)
 }
 
 // Len returns the number of keys in the selected database, including expired ones.
@@ -101,12 +105,12 @@ func (r *Reader) keys() *keyspace { return r.store.dbs[r.db].keys }
 
 // handleExpired is called when a read finds a key that has expired or that contains expired fields.
 // It returns the entry without those fields, or nil if nothing is left.
-func (r *Reader) handleExpired(e *Entry) *Entry {
+func (r *Reader) handleExpired(e entry) *Entry {
 	if r.tx != nil {
-		return r.tx.expire(r.db, e)
+		return r.handle(r.tx.expire(r.db, e))
 	}
 	if len(r.seen.expired) < maxExpiredPerView && !r.store.sys.Ownership.Replicating() {
-		r.seen.expired = append(r.seen.expired, ExpiredKey{DB: r.db, Key: e.key, ExpireTime: e.nextExpiry()})
+		r.seen.expired = append(r.seen.expired, ExpiredKey{DB: r.db, Key: e.keyString(), ExpireTime: e.nextExpiry()})
 	}
 	if e.expired(r.now) {
 		return nil
@@ -117,38 +121,44 @@ func (r *Reader) handleExpired(e *Entry) *Entry {
 // prunedHash caches a copy of a hash without its expired fields. Pruning a large hash takes
 // milliseconds, so reads share the copy until the removal of those fields is committed.
 type prunedHash struct {
-	version, sum uint64 // identify the original hash
-	now          int64
-	entry        *Entry
+	hash, version, sum uint64 // identify the original hash
+	from, until        int64  // the copy is valid from this time until a field expires, or 0
+	value              Value
+}
+
+func (p *prunedHash) matches(e entry, now int64) bool {
+	return p != nil && p.hash == e.hash && p.version == e.version && p.sum == e.sum &&
+		p.from <= now && (p.until == 0 || now < p.until)
 }
 
 // withoutExpired returns the entry without its expired fields, or nil if nothing is left.
-func (r *Reader) withoutExpired(e *Entry) *Entry {
+func (r *Reader) withoutExpired(e entry) *Entry {
 	slot := &r.store.views.pruned[e.hash%uint64(len(r.store.views.pruned))]
 	cached := slot.Load()
-	if cached == nil || cached.entry.key != e.key || cached.version != e.version || cached.sum != e.sum || cached.now > r.now || cached.entry.anyExpired(r.now) {
-		pruned := &Entry{hash: e.hash, key: e.key, state: e.state}
-		pruned.value = e.value.withoutExpired(r.now, r.store.seeds.value)
-		r.work += expiryWork(e.value, pruned.value)
-		pruned.access.Store(e.access.Load())
-		cached = &prunedHash{version: e.version, sum: e.sum, now: r.now, entry: pruned}
+	if !cached.matches(e, r.now) {
+		all := e.keys.export(e.value)
+		rest := all.withoutExpired(r.now, r.store.seeds.value)
+		r.work += expiryWork(all, rest)
+		cached = &prunedHash{hash: e.hash, version: e.version, sum: e.sum, from: r.now, until: rest.nextFieldExpiry(), value: rest}
 		slot.Store(cached)
 	}
-	if cached.entry.value.elements == 0 {
+	if cached.value.elements == 0 {
 		return nil
 	}
-	return cached.entry
+	handle := r.handle(e)
+	handle.pruned = &cached.value
+	return handle
 }
 
 // dropPruned evicts the cached prunedHash of an entry that is about to change.
-func (s *Store) dropPruned(e *Entry) {
-	if slot := &s.views.pruned[e.hash%uint64(len(s.views.pruned))]; e.value.hasTTLs && slot.Load() != nil {
+func (s *Store) dropPruned(e entry) {
+	if slot := &s.views.pruned[e.hash%uint64(len(s.views.pruned))]; e.value.hasTTLs() && slot.Load() != nil {
 		slot.Store(nil)
 	}
 }
 
 // Used returns the total size of all keys and values in bytes, including any changes made so far.
-func (r *Reader) Used() int64 { return *r.store.total }
+func (r *Reader) Used() int64 { return r.store.total.total }
 
 // Hash returns a handle to the hash in e, or to an empty hash if e is nil. e must hold a hash. The
 // handle remains valid after the lock is released.
@@ -171,7 +181,7 @@ func (r *Reader) SortedSet(e *Entry) collection.SortedSet {
 
 func (e *Entry) body() (b collection.Body) {
 	if e != nil {
-		b = e.value.Body()
+		b = e.Value().Body()
 	}
 	return b
 }

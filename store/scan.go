@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math/bits"
 	"slices"
+
+	"github.com/holdfast/holdfast/internal/sys/slab"
 )
 
 // Keys are ordered by hash, then bytewise. Scan and Random depend only on this order, so all nodes
@@ -17,7 +19,7 @@ const (
 )
 
 // position returns the cursor that points to the entry.
-func (e *Entry) position() uint64 { return e.hash >> (64 - cursorBits) }
+func (e entry) position() uint64 { return e.hash >> (64 - cursorBits) }
 
 // Scan calls fn for the selected database's live entries in hash order, starting at the cursor. It
 // returns the next cursor, or 0 at the end. The count specifies how many entries to visit,
@@ -25,15 +27,12 @@ func (e *Entry) position() uint64 { return e.hash >> (64 - cursorBits) }
 //
 // Cursors are stateless and less than 2^44. They are valid on every node with the same hash seed,
 // regardless of inserts and removals. A key that exists throughout an iteration is visited exactly
-// once. Inside Update, fn may make any change; Scan skips the entries that fn has removed.
+// once. Inside Update, fn may make any change within the current command; Scan skips the entries
+// that fn has removed.
 func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 	count = max(count, 1)
-	bucket := r.scratch[:0]
-	r.scratch = nil // take the buffer, because fn may call Scan recursively
-	defer func() {
-		clear(bucket[:cap(bucket)]) // do not retain entries
-		r.scratch = bucket[:0]
-	}()
+	var buf [16]entry
+	bucket := buf[:0]
 	seen, last := 0, cursorEnd
 	for cursor < cursorEnd {
 		keys := r.keys()
@@ -43,7 +42,7 @@ func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 		from := cursor
 		bucket, cursor = keys.bucketAt(bucket[:0], cursor)
 		for _, e := range bucket {
-			if e.position() < from || e.keyspace == nil { // already visited, or removed by fn
+			if e.position() < from || !e.linked { // already visited, or removed by fn
 				continue
 			}
 			if seen >= count && e.position() != last {
@@ -51,10 +50,7 @@ func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 			}
 			seen, last = seen+1, e.position()
 			r.SpendTime(scanWork)
-			if r.expired(e) {
-				e = r.handleExpired(e)
-			}
-			if e != nil {
+			if e := r.live(e); e != nil {
 				fn(e)
 			}
 		}
@@ -65,7 +61,7 @@ func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 // bucketAt appends the entries of the bucket that covers pos to dst, in hash order. If pos falls in
 // an empty shard, it uses the first bucket of the next non-empty shard. It returns the position at
 // which the bucket ends, or cursorEnd for the last bucket. The keyspace must not be empty.
-func (ks *keyspace) bucketAt(dst []*Entry, pos uint64) ([]*Entry, uint64) {
+func (ks *keyspace) bucketAt(dst []entry, pos uint64) ([]entry, uint64) {
 	at := int(pos >> (cursorBits - shardBits))
 	i := ks.nextOccupied(at)
 	if i == shardCount {
@@ -77,14 +73,14 @@ func (ks *keyspace) bucketAt(dst []*Entry, pos uint64) ([]*Entry, uint64) {
 	sh := &ks.table.shards[i]
 	b := sh.bucketOf(pos << (64 - cursorBits))
 	width := cursorBits - shardBits - sh.bucketBits() // bucket width in cursor bits
-	return sh.inOrder(dst, b, b+1), (pos>>width + 1) << width
+	return ks.inOrder(dst, sh.buckets[b:b+1]), (pos>>width + 1) << width
 }
 
-// inOrder appends the entries of the buckets in [from, to) to dst, in order.
-func (sh *shard) inOrder(dst []*Entry, from, to int) []*Entry {
-	for _, e := range sh.buckets[from:to] {
+// inOrder appends the entries of consecutive buckets to dst, in order.
+func (ks *keyspace) inOrder(dst []entry, buckets []slab.Ref) []entry {
+	for _, head := range buckets {
 		first := len(dst)
-		for ; e != nil; e = e.next {
+		for e := ks.entry(head); e.header != nil; e = ks.entry(e.next) {
 			dst = append(dst, e)
 		}
 		if len(dst)-first > 1 {
@@ -94,8 +90,11 @@ func (sh *shard) inOrder(dst []*Entry, from, to int) []*Entry {
 	return dst
 }
 
-func compareEntries(a, b *Entry) int {
-	return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(a.key, b.key))
+func compareEntries(a, b entry) int {
+	if a.hash != b.hash {
+		return cmp.Compare(a.hash, b.hash)
+	}
+	return cmp.Compare(a.key(), b.key())
 }
 
 const (
@@ -112,11 +111,7 @@ func (r *Reader) Random(rnd uint64) *Entry {
 		if keys.len == 0 {
 			return nil
 		}
-		e := keys.random(rnd)
-		if r.expired(e) {
-			e = r.handleExpired(e)
-		}
-		if e != nil {
+		if e := r.live(keys.random(rnd)); e != nil {
 			return e
 		}
 		rnd = mix(rnd)
@@ -130,9 +125,9 @@ func (r *Reader) Random(rnd uint64) *Entry {
 }
 
 // random selects an entry. The keyspace must not be empty.
-func (ks *keyspace) random(rnd uint64) *Entry {
+func (ks *keyspace) random(rnd uint64) entry {
 	sh := ks.table.randomShard(rnd, ks.len, &ks.table.groupLen, func(sh *shard) int { return sh.len })
-	return sh.random(mix(rnd))
+	return ks.randomIn(sh, mix(rnd))
 }
 
 // randomShard selects a shard with probability proportional to its key count. total is the overall
@@ -153,22 +148,22 @@ func (t *table) randomShard(rnd uint64, total int, groups *[shardCount / groupSi
 	return &t.shards[i]
 }
 
-// randomDepth is the number of entries per stripe that shard.random can select from. Only one
+// randomDepth is the number of entries per stripe that randomIn can select from. Only one
 // stripe in a million has more entries.
 const randomDepth = 8
 
-// random selects an entry by rejection sampling. It divides the shard into stripes, which are equal
+// randomIn selects an entry by rejection sampling. It divides a shard into stripes, which are equal
 // hash ranges, and picks a stripe and an index within it until it hits an entry. The number of
 // stripes is the number of keys rounded up to a power of two, so a stripe consists of whole
 // buckets.
-func (sh *shard) random(rnd uint64) *Entry {
-	var stripe [2 * randomDepth]*Entry
+func (ks *keyspace) randomIn(sh *shard, rnd uint64) entry {
+	var stripe [2 * randomDepth]entry
 	perStripe := len(sh.buckets) >> bits.Len(uint(sh.len-1))
 	depth := uint64(min(sh.len, randomDepth))
 	for ; ; rnd += golden {
 		pick := mix(rnd)
 		at := int(pick>>32) & (len(sh.buckets)/perStripe - 1) * perStripe
-		entries := sh.inOrder(stripe[:0], at, at+perStripe)
+		entries := ks.inOrder(stripe[:0], sh.buckets[at:at+perStripe])
 		if n, _ := bits.Mul64(pick<<32, depth); int(n) < len(entries) {
 			return entries[n]
 		}
@@ -178,17 +173,13 @@ func (sh *shard) random(rnd uint64) *Entry {
 // randomExpiring selects a key with a TTL, roughly uniformly. The keyspace must have at least one
 // such key. Unlike the random method, it depends on table sizes. The second result is the number of
 // buckets visited, all of which are in one shard.
-func (ks *keyspace) randomExpiring(rnd uint64) (e *Entry, steps int) {
+func (ks *keyspace) randomExpiring(rnd uint64) (found entry, steps int) {
 	sh := ks.table.randomShard(rnd, ks.expiring, &ks.table.groupExpiring, func(sh *shard) int { return sh.expiring })
-	return sh.randomExpiring(mix(rnd))
-}
-
-// randomExpiring starts at a random bucket, finds the first bucket that has keys with a TTL, and
-// returns one of those keys.
-func (sh *shard) randomExpiring(rnd uint64) (found *Entry, steps int) {
-	for at := int(rnd >> 32); found == nil; at++ {
+	// Starting at a random bucket, find the first one that has keys with a TTL, and pick one of them.
+	rnd = mix(rnd)
+	for at := int(rnd >> 32); found.header == nil; at++ {
 		seen := uint64(0)
-		for e := sh.buckets[at&(len(sh.buckets)-1)]; e != nil; e = e.next {
+		for e := ks.entry(sh.buckets[at&(len(sh.buckets)-1)]); e.header != nil; e = ks.entry(e.next) {
 			if e.expireTime == 0 {
 				continue
 			}

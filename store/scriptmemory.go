@@ -22,7 +22,7 @@ const listEndWork = 10_000
 type heldMemory struct {
 	active bool  // the running command has nested commands; see Tx.BeginNested
 	bytes  int64 // total size of the values, keys and messages held
-	values map[*Entry]heldValue
+	values map[entry]heldValue
 }
 
 // heldValue divides the size of an entry's current value into an owned and a shared part.
@@ -44,7 +44,7 @@ func (tx *Tx) hold(bytes int) {
 }
 
 // holdNew accounts for a new value of e that shares no memory with the old value.
-func (tx *Tx) holdNew(e *Entry, v Value) {
+func (tx *Tx) holdNew(e entry, v Value) {
 	if tx.held.active {
 		tx.held.set(e, heldValue{owned: v.memory()})
 	}
@@ -53,19 +53,19 @@ func (tx *Tx) holdNew(e *Entry, v Value) {
 // holdChanged accounts for a value derived from the entry's current value. Modifying a large
 // collection copies only some of its blocks. The number of bytes copied is estimated from the
 // command's work.
-func (tx *Tx) holdChanged(e *Entry, v Value) {
+func (tx *Tx) holdChanged(e entry, v Value) {
 	if !tx.held.active {
 		return
 	}
 	var shared int64
-	if v.tree != nil && e.value.tree != nil {
-		before := e.value.memory()
+	if old := e.keys.borrow(e.value); v.tree != nil && old.tree != nil {
+		before := old.memory()
 		shared = before
 		if known, ok := tx.held.values[e]; ok {
 			shared = known.shared
 		}
 		copied := tx.work - tx.started
-		if v.typ == TypeList && v.elements != e.value.elements && copied < listEndWork {
+		if v.typ == TypeList && v.elements != old.elements && copied < listEndWork {
 			copied = 0 // pushes and pops keep rewriting the same blocks
 		}
 		shared = max(shared-max(before-v.memory(), 0)-copied, 0)
@@ -73,14 +73,14 @@ func (tx *Tx) holdChanged(e *Entry, v Value) {
 	tx.held.set(e, heldValue{owned: max(v.memory()-shared, 0), shared: shared})
 }
 
-func (h *heldMemory) set(e *Entry, v heldValue) {
+func (h *heldMemory) set(e entry, v heldValue) {
 	old, known := h.values[e]
 	h.bytes += v.owned - old.owned
 	if !known && v.owned+v.shared < trackedBytes {
 		return
 	}
 	if h.values == nil {
-		h.values = map[*Entry]heldValue{}
+		h.values = map[entry]heldValue{}
 	}
 	h.values[e] = v
 }

@@ -1,10 +1,14 @@
 package store
 
+import "github.com/holdfast/holdfast/internal/sys/slab"
+
 // Stats holds statistics for INFO and metrics.
 type Stats struct {
-	Databases []DBStats // indexed by database
-	UsedBytes int64     // the sum of Entry.Size
-	Scripts   *Scripts
+	Databases  []DBStats  // indexed by database
+	UsedBytes  int64      // the sum of Entry.Size
+	Slabs      slab.Usage // memory that holds the keys and the values of up to MaxCopied bytes
+	Compacting bool       // Compact is in the middle of a pass over some database
+	Scripts    *Scripts
 }
 
 // DBStats holds the statistics of one database.
@@ -25,7 +29,9 @@ func (s *Store) Stats(now int64) Stats {
 	st := Stats{Databases: make([]DBStats, len(s.dbs)), Scripts: s.sys.Scripts}
 	for i := range s.dbs {
 		keys := s.dbs[i].keys
-		st.UsedBytes += keys.bytes
+		st.UsedBytes += keys.used.total
+		st.Slabs.Add(keys.arena.Usage())
+		st.Compacting = st.Compacting || keys.compaction.running
 		st.Databases[i] = DBStats{Keys: keys.len, Expiring: keys.expiring, AverageTTL: keys.averageTTL(now)}
 	}
 	return st
@@ -38,7 +44,7 @@ func (ks *keyspace) averageTTL(now int64) int64 {
 		return 0
 	}
 	var mean, expiring int64
-	var sample []*Entry
+	var sample []entry
 	for pos := mix(uint64(now)) >> (64 - cursorBits); pos < cursorEnd && len(sample) < ttlSampleSize; {
 		sample, pos = ks.bucketAt(sample, pos)
 	}

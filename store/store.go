@@ -6,7 +6,10 @@
 // A keyspace is a sharded hash table. Keys are ordered by a keyed hash, so a SCAN cursor is valid
 // on every node regardless of earlier inserts and removals. A Tx retains what it overwrites until
 // the next command begins, so that a command can be undone. A Frozen view shares the keyspaces with
-// the store, which copies each chunk of keys before the chunk's first change after the freeze.
+// the store, which copies a key to the view before the key's first change after the freeze.
+//
+// Keys and small values are stored in slabs outside the Go heap. They leave the store only as
+// copies, so nothing outside the store's lock ever refers to a slab.
 package store
 
 import (
@@ -26,20 +29,15 @@ type Store struct {
 
 	// Guarded by mu.
 	content
-	freezes uint64 // sequence number of the latest freeze
-	expiry  expiryScan
-	tx      Tx // reused by every Update
+	retired    []*keyspace // dropped keyspaces whose memory has not been released yet
+	compacting int         // database that Compact visits next
+	tx         Tx          // reused by every Update
 
 	published published
 	journals  []Journal // guarded by mu
 	views     viewState
 	memory    memoryState
-}
-
-// expiryScan is the state that Expired carries from one call to the next.
-type expiryScan struct {
-	turn   int           // call counter, so that each call starts with a different database
-	timers []*entryTimer // scratch buffer
+	closed    atomic.Bool
 }
 
 // published mirrors parts of the state for lock-free readers. It is written under Store.mu.
@@ -56,6 +54,7 @@ type published struct {
 type viewState struct {
 	readers sync.Pool
 	randoms atomic.Uint64        // counts calls to Random64 inside View
+	turn    atomic.Uint64        // counts calls to Expired
 	onMiss  func(events []Event) // callback registered by OnMiss
 	pruned  [8]atomic.Pointer[prunedHash]
 }
@@ -63,6 +62,7 @@ type viewState struct {
 // memoryState holds the memory limits and the eviction state.
 type memoryState struct {
 	pressure     atomic.Int32 // holds a Pressure
+	heap         atomic.Int64 // see HeapUsed
 	limit        atomic.Int64 // mirrors Settings.MaxMemory
 	ceiling      atomic.Int64
 	aboveCeiling atomic.Bool
@@ -72,7 +72,7 @@ type memoryState struct {
 // content is the state that Replace swaps out.
 type content struct {
 	dbs     []database
-	total   *int64 // sum of all entry sizes
+	total   *usage // sum of all entry sizes
 	sys     System
 	seeds   seeds // derived from sys.HashSeed
 	waiters waiters
@@ -86,13 +86,11 @@ type database struct {
 	epoch uint64
 }
 
-// New returns an empty store with the given number of databases, which must be at least 1.
+// New returns an empty store with the given number of databases, which must be at least 1. Call
+// Close to free its memory.
 func New(databases int) *Store {
 	s := &Store{}
-	s.dbs, s.total = make([]database, databases), new(int64)
-	for i := range s.dbs {
-		s.dbs[i].keys = newKeyspace(s.total)
-	}
+	s.dbs, s.total = newDatabases(databases)
 	s.SetLFUParams(DefaultLFULogFactor, DefaultLFUDecayTime)
 	s.memory.ceiling.Store(math.MaxInt64)
 	s.seeds = newSeeds(s.sys.HashSeed)
@@ -100,6 +98,14 @@ func New(databases int) *Store {
 	s.tx.tx = &s.tx
 	s.views.readers.New = func() any { return &Reader{store: s} }
 	return s
+}
+
+func newDatabases(n int) (dbs []database, total *usage) {
+	dbs, total = make([]database, n), new(usage)
+	for i := range dbs {
+		dbs[i].keys = newKeyspace(total)
+	}
+	return dbs, total
 }
 
 // OnMiss registers fn to receive the key miss events of each View. fn is called on the View's
@@ -126,6 +132,7 @@ func (s *Store) view(now int64, db int, m Meter, fn func(r *Reader)) (expired []
 	r.Meter, r.now, r.db, r.noTouch = m, now, db, false
 	s.mu.RLock()
 	defer func() {
+		r.dropHandles()
 		s.mu.RUnlock()
 		if ok && len(r.seen.misses) > 0 {
 			s.views.onMiss(r.seen.misses)
@@ -152,6 +159,7 @@ func (s *Store) Update(timestamp int64, seed uint64, fn func(tx *Tx)) []Event {
 			tx.Undo()
 		}
 		tx.close()
+		s.releaseRetired()
 		s.publishSystem()
 		s.updatePressure()
 		s.mu.Unlock()
@@ -161,69 +169,32 @@ func (s *Store) Update(timestamp int64, seed uint64, fn func(tx *Tx)) []Event {
 	return tx.events
 }
 
-// stepsPerCall limits the work of one call to Expired or Advance. A step takes about 100 ns, so the
-// lock is held for well under a millisecond.
-const stepsPerCall = 4096
-
-// Expired appends to dst up to limit keys that have expired by now (ms), and reports whether it
-// found all expired keys. Each call starts with a different database. Expired holds the exclusive
-// lock only briefly, so it may return an incomplete or empty list while the TTL index is catching
-// up. Later calls keep returning the same keys until they are removed.
+// Expired appends to dst up to limit keys that have expired by now (ms), and reports whether those
+// are all of the expired keys. Each call starts with a different database, and lists a database's
+// keys in the order in which they expired. Later calls keep returning the same keys until they are
+// removed. Expired holds the shared lock for a time proportional to limit.
 func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) (expired []ExpiredKey, done bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	if s.sys.Ownership.Replicating() {
 		return dst, true // during an import, expiration is left to the import source
 	}
-	s.expiry.turn++
-	done = true
-	budget := s.stepsPerIndex()
+	first := int(s.views.turn.Add(1) % uint64(len(s.dbs)))
 	for i := range s.dbs {
-		db := (s.expiry.turn + i) % len(s.dbs)
-		index := s.dbs[db].keys.timers
-		if index == nil {
+		db := (first + i) % len(s.dbs)
+		keys := s.dbs[db].keys
+		if keys.len == 0 {
 			continue
 		}
-		timers, all := index.Due(s.expiry.timers[:0], now, limit, budget)
-		done = done && all
-		limit -= len(timers)
-		for _, t := range timers {
-			if t.Deadline() <= now { // the index may have advanced past the requested time
-				dst = append(dst, ExpiredKey{DB: db, Key: t.Item.key, ExpireTime: t.Item.nextExpiry()})
+		for ref, expireTime := range keys.timers.Due(now) {
+			if limit == 0 {
+				return dst, false
 			}
-		}
-		s.expiry.timers = timers
-		clear(s.expiry.timers) // do not retain entries
-	}
-	return dst, done
-}
-
-// stepsPerIndex divides stepsPerCall among the databases that have keys with TTLs.
-func (s *Store) stepsPerIndex() int {
-	sharing := 0
-	for i := range s.dbs {
-		if index := s.dbs[i].keys.timers; index != nil && index.Len() > 0 {
-			sharing++
+			limit--
+			dst = append(dst, ExpiredKey{DB: db, Key: keys.entry(ref).keyString(), ExpireTime: expireTime})
 		}
 	}
-	return stepsPerCall / max(sharing, 1)
-}
-
-// Advance moves the TTL indexes toward the given time (ms). A follower calls it to stay ready to
-// take over; on the master, Expired has the same effect. Advance holds the exclusive lock only
-// briefly and reports whether the indexes have reached that time. If they have not, the caller
-// should retry soon.
-func (s *Store) Advance(now int64) (done bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	done = true
-	budget := s.stepsPerIndex()
-	for i := range s.dbs {
-		if index := s.dbs[i].keys.timers; index != nil {
-			done = index.Advance(now, budget) > 0 && done
-		}
-	}
-	return done
+	return dst, true
 }
 
 // Replace replaces the state of s with that of built, which must not be used afterward. Frozen
@@ -231,14 +202,21 @@ func (s *Store) Advance(now int64) (done bool) {
 func (s *Store) Replace(built *Store) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, j := range s.journals {
-		j.Lost()
-	}
+	s.retireAll()
 	s.content = built.content
 	s.published.unloaded.Store(false)
-	s.freezes = max(s.freezes, built.freezes) // freeze numbers must not decrease
 	built.content = content{}
 	s.countWaiters()
 	s.publishSystem()
 	s.updatePressure()
+}
+
+// retireAll retires the keyspaces of all databases, which the caller must then replace.
+func (s *Store) retireAll() {
+	for _, j := range s.journals {
+		j.Lost()
+	}
+	for i := range s.dbs {
+		s.retire(s.dbs[i].keys)
+	}
 }

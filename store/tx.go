@@ -1,6 +1,9 @@
 package store
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // KeepTTL can be passed to Tx.Set as the expire time to preserve the TTL of an existing key.
 const KeepTTL = -1
@@ -11,8 +14,8 @@ type Tx struct {
 	op         uint64 // version given to changed keys; 0 until Begin or the first change
 	rng        uint64 // generator state for Random64
 	events     []Event
-	last       *Entry // most recently changed entry; likely the subject of the next event
 	undo       undo
+	appended   []byte // scratch buffer for Append
 	held       heldMemory
 	journaling bool
 	changes    []Change
@@ -33,8 +36,9 @@ const maxRetainedEvents = 1024
 // close releases the memory used during the Update. The events stay valid for the caller.
 func (tx *Tx) close() {
 	tx.flushJournals()
-	tx.undo.reset()
-	tx.last, tx.held, tx.merges = nil, heldMemory{}, merges{}
+	tx.commit()
+	tx.dropHandles()
+	tx.held, tx.merges = heldMemory{}, merges{}
 	if cap(tx.events) > maxRetainedEvents {
 		tx.events = nil
 	}
@@ -42,7 +46,7 @@ func (tx *Tx) close() {
 
 // start marks the point that Undo rolls back to.
 func (tx *Tx) start(db int) {
-	tx.undo.reset()
+	tx.commit()
 	tx.op, tx.db, tx.held.active, tx.merges.overwritten = 0, db, false, nil
 	tx.undo.start = tx.Savepoint()
 }
@@ -75,66 +79,87 @@ func (tx *Tx) version() uint64 {
 // the key without recording an event and returns nil.
 func (tx *Tx) Set(key []byte, v Value, expireTime int64) *Entry {
 	e := tx.set(key, v, expireTime)
-	if e != nil {
+	if e.header != nil {
 		tx.holdNew(e, v)
 	}
-	return e
+	return tx.handle(e)
+}
+
+// SetString is like Set, but stores a copy of b as a string.
+func (tx *Tx) SetString(key, b []byte, expireTime int64) *Entry {
+	if len(b) > MaxCopied {
+		b = slices.Clone(b)
+	}
+	return tx.Set(key, StringValue(b), expireTime)
 }
 
 // Move moves the entry's value and TTL to the given key in database db, overwriting any existing
 // key. Unlike Delete followed by Set, it does not count the value as new memory.
 func (tx *Tx) Move(e *Entry, db int, key []byte) {
 	selected := tx.db
-	tx.remove(e)
+	tx.remove(e.entry)
 	tx.db = db
-	moved := tx.set(key, e.Value(), e.expireTime)
+	moved := tx.set(key, e.borrow().clipped(), e.expireTime)
 	delete(tx.held.values, moved)
 	tx.db = selected
 }
 
-func (tx *Tx) set(key []byte, v Value, expireTime int64) *Entry {
-	hash := tx.store.seeds.hash(key)
-	e := tx.lookup(hash, key)
+func (tx *Tx) set(key []byte, v Value, expireTime int64) entry {
+	hash, keys := tx.store.seeds.hash(key), tx.keys()
+	e := keys.find(hash, key)
+	if e.header != nil && tx.expired(e) {
+		e = tx.expire(tx.db, e)
+	}
+	exists := e.header != nil
 	switch {
-	case expireTime == KeepTTL && e != nil:
+	case expireTime == KeepTTL && exists:
 		expireTime = e.expireTime
 	case expireTime == KeepTTL:
 		expireTime = 0
 	case expireTime != 0 && tx.HasPassed(expireTime):
-		if e != nil {
+		if exists {
 			tx.remove(e)
 		}
-		return nil
+		return entry{}
 	}
 	tx.work += v.storeWork()
-	st := state{value: v, sum: v.sum(tx.store.seeds.value), expireTime: expireTime, version: tx.version()}
-	if e == nil {
-		e = &Entry{hash: hash, key: string(key), state: st}
-		tx.insert(tx.keys(), e)
-	} else {
+	st := state{value: keys.put(v), sum: v.sum(tx.store.seeds.value), expireTime: expireTime, version: tx.version()}
+	if exists {
 		tx.assign(e, st)
+	} else {
+		e = keys.newEntry(hash, key, st)
+		tx.insert(e)
 	}
-	tx.store.touch(e, tx.now)
+	tx.store.touch(e.header, tx.now)
 	return e
 }
 
-// Append appends a copy of suffix to e, which must hold a string, in amortized O(len(suffix)).
+// Append appends a copy of suffix to e, which must hold a string. It takes amortized O(len(suffix))
+// time, plus the time to copy a string of up to MaxCopied bytes.
 func (tx *Tx) Append(e *Entry, suffix []byte) {
 	tx.work += int64(len(suffix)) / 2
+	old := e.borrow()
+	var longer []byte
+	if int(old.size)+len(suffix) <= MaxCopied {
+		tx.appended = append(append(tx.appended[:0], old.Bytes()...), suffix...)
+		longer = tx.appended
+	} else {
+		longer = append(old.withCapacity(), suffix...)
+	}
+	v := StringValue(longer)
+	v.capacity = uint32(cap(longer))
 	st := e.state
-	longer := append(e.value.withCapacity(), suffix...)
-	st.value = StringValue(longer)
-	st.value.capacity = uint32(cap(longer))
-	st.sum = st.value.extendedSum(e.sum, int(e.value.size), tx.store.seeds.value)
-	st.version = tx.version()
-	tx.holdNew(e, st.value)
-	tx.assign(e, st)
+	st.value, st.sum, st.version = e.keys.put(v), v.extendedSum(e.sum, int(old.size), tx.store.seeds.value), tx.version()
+	tx.holdNew(e.entry, v)
+	tx.assign(e.entry, st)
 }
 
 // Replace sets the entry's value and preserves its TTL. If the value is an empty collection, the
 // key is removed instead. Replace charges only for a small change, so a caller that changes much of
 // a collection must charge for the rest.
-func (tx *Tx) Replace(e *Entry, v Value) {
+func (tx *Tx) Replace(e *Entry, v Value) { tx.replace(e.entry, v) }
+
+func (tx *Tx) replace(e entry, v Value) {
 	if v.typ != TypeString && v.elements == 0 {
 		tx.remove(e)
 		return
@@ -142,18 +167,18 @@ func (tx *Tx) Replace(e *Entry, v Value) {
 	tx.holdChanged(e, v)
 	tx.work += v.storeWork()
 	st := e.state
-	st.value, st.sum, st.version = v, v.sum(tx.store.seeds.value), tx.version()
+	st.value, st.sum, st.version = e.keys.put(v), v.sum(tx.store.seeds.value), tx.version()
 	tx.assign(e, st)
 }
 
-// SetExpireTime sets the entry's expire time; 0 removes the TTL. It is O(1) and does not allocate
-// if the key already had a TTL. If the time has already passed, the key remains until it is next
+// SetExpireTime sets the entry's expire time; 0 removes the TTL. It does not copy the value. If
+// the time has already passed, the key remains until it is next
 // looked up or returned by Store.Expired.
 func (tx *Tx) SetExpireTime(e *Entry, expireTime int64) {
 	st := e.state
 	st.expireTime = expireTime
 	st.version = tx.version()
-	tx.assign(e, st)
+	tx.assign(e.entry, st)
 }
 
 // Delete removes key from the selected database and reports whether it existed.
@@ -162,7 +187,7 @@ func (tx *Tx) Delete(key []byte) bool {
 	if e == nil {
 		return false
 	}
-	tx.remove(e)
+	tx.remove(e.entry)
 	return true
 }
 
@@ -172,7 +197,7 @@ func (tx *Tx) Delete(key []byte) bool {
 func (tx *Tx) Expire(v ExpiredKey) bool {
 	key := []byte(v.Key)
 	e := tx.store.dbs[v.DB].keys.find(tx.store.seeds.hash(key), key)
-	if e == nil || e.nextExpiry() != v.ExpireTime || !tx.expired(e) {
+	if e.header == nil || e.nextExpiry() != v.ExpireTime || !tx.expired(e) {
 		return false
 	}
 	tx.expire(v.DB, e)
@@ -184,7 +209,7 @@ func (tx *Tx) Flush(db int) {
 	tx.saveDatabases()
 	tx.work += KeyWork
 	old := &tx.store.dbs[db]
-	if old.keys.len > 0 || old.keys.removalsDigest != 0 {
+	if old.keys.len > 0 || old.keys.removals.digest != 0 {
 		tx.work += tableWork
 		tx.hold(tableWork)
 	}
@@ -193,9 +218,10 @@ func (tx *Tx) Flush(db int) {
 	}
 	tx.version()
 	epoch := max(old.epoch, old.keys.maxVersion)
-	*tx.store.total -= old.keys.bytes
-	*old = database{keys: newKeyspace(tx.store.total), epoch: epoch}
-	tx.last = nil
+	tx.store.total.add(old.keys.used, -1)
+	successor := newKeyspace(tx.store.total)
+	tx.undo.add(change{kind: flushed, entry: entry{keys: old.keys}, successor: successor})
+	*old = database{keys: successor, epoch: epoch}
 	tx.notifyFlushed("flush", db)
 }
 
@@ -238,14 +264,18 @@ func (tx *Tx) notifyFlushed(name string, db int) {
 
 // Notify records a keyspace event for a key in the selected database.
 func (tx *Tx) Notify(class Class, name string, key []byte) {
-	var text string
-	if tx.last != nil && tx.last.key == string(key) {
-		text = tx.last.key
+	tx.notify(class, name, tx.db, aliasString(key))
+}
+
+// notify records an event with a copy of key. Consecutive events for one key share the copy.
+func (tx *Tx) notify(class Class, name string, db int, key string) {
+	if n := len(tx.events); n > 0 && tx.events[n-1].Key == key {
+		key = tx.events[n-1].Key
 	} else {
-		text = string(key)
+		key = strings.Clone(key)
 		tx.hold(len(key))
 	}
-	tx.events = append(tx.events, Event{Class: class, Name: name, DB: tx.db, Key: text})
+	tx.events = append(tx.events, Event{Class: class, Name: name, DB: db, Key: key})
 }
 
 // Events returns the events that the Update has recorded so far. They are valid until the next
@@ -295,7 +325,7 @@ func (tx *Tx) reseed(seed [2]uint64) bool {
 		}
 	}
 	for i := range s.dbs {
-		if s.dbs[i].keys.removals != nil {
+		if s.dbs[i].keys.removals.versions != nil {
 			tx.Flush(i)
 		}
 	}
@@ -305,63 +335,63 @@ func (tx *Tx) reseed(seed [2]uint64) bool {
 
 // expire removes e from database db if e has expired, or otherwise removes its expired fields. It
 // records the event and returns e if it still exists.
-func (tx *Tx) expire(db int, e *Entry) *Entry {
+func (tx *Tx) expire(db int, e entry) entry {
 	if e.expired(tx.now) {
 		tx.remove(e)
-		tx.events = append(tx.events, Event{Class: ClassExpired, Name: "expired", DB: db, Key: e.key})
-		return nil
+		tx.notify(ClassExpired, "expired", db, e.key())
+		return entry{}
 	}
-	rest := e.value.withoutExpired(tx.now, tx.store.seeds.value)
-	tx.work += expiryWork(e.value, rest)
-	tx.Replace(e, rest)
-	tx.events = append(tx.events, Event{Class: ClassHash, Name: "hexpired", DB: db, Key: e.key})
-	if e.keyspace != nil {
+	all := e.keys.export(e.value)
+	rest := all.withoutExpired(tx.now, tx.store.seeds.value)
+	tx.work += expiryWork(all, rest)
+	tx.replace(e, rest)
+	tx.notify(ClassHash, "hexpired", db, e.key())
+	if e.linked {
 		return e
 	}
-	tx.events = append(tx.events, Event{Class: ClassGeneric, Name: "del", DB: db, Key: e.key})
-	return nil
+	tx.notify(ClassGeneric, "del", db, e.key())
+	return entry{}
 }
 
-func (tx *Tx) insert(keys *keyspace, e *Entry) {
+func (tx *Tx) insert(e entry) {
 	if tx.journaling {
-		tx.journalChange(keys, e, Content{}, e.content())
+		tx.journalChange(e, nil, &e.state)
 	}
-	tx.hold(entryOverhead + len(e.key))
-	tx.undo.add(change{kind: inserted, entry: e, keys: keys})
-	keys.link(e)
-	keys.arm(e, tx.store.sys.Timestamp)
-	tx.last = e
+	tx.hold(entryOverhead + len(e.key()))
+	tx.undo.add(change{kind: inserted, entry: e})
+	e.keys.link(e)
 	if strings.Contains(tx.store.sys.Settings.NotifyEvents, "n") {
-		tx.events = append(tx.events, Event{Class: ClassNew, Name: "new", DB: tx.db, Key: e.key})
+		tx.notify(ClassNew, "new", tx.db, e.key())
 	}
 }
 
-func (tx *Tx) assign(e *Entry, st state) {
+func (tx *Tx) assign(e entry, st state) {
 	if tx.journaling {
-		tx.journalChange(e.keyspace, e, e.content(), st.content())
+		tx.journalChange(e, &e.state, &st)
 	}
 	tx.store.dropPruned(e)
-	// Only the entry's first change since the savepoint needs an undo record.
-	if e.version <= tx.undo.ops {
-		tx.undo.add(change{kind: assigned, entry: e, keys: e.keyspace, state: e.state})
+	old := e.value
+	free := tx.undo.assigning(e, st.value)
+	e.keys.assign(e, st)
+	if free {
+		e.keys.free(old)
 	}
-	e.keyspace.assign(e, st)
-	e.keyspace.arm(e, tx.store.sys.Timestamp)
-	tx.last = e
 }
 
-// remove deletes an entry and records the removal in the entry's shard.
-func (tx *Tx) remove(e *Entry) {
+// remove deletes an entry and records the removal in the entry's shard. The entry stays readable
+// until the command completes.
+func (tx *Tx) remove(e entry) {
 	if tx.journaling {
-		tx.journalChange(e.keyspace, e, e.content(), Content{})
+		tx.journalChange(e, &e.state, nil)
 	}
 	tx.store.dropPruned(e)
-	keys, shard := e.keyspace, shardOf(e.hash)
+	delete(tx.merges.last, e) // another key may get the same slot
+	delete(tx.held.values, e)
+	keys, shard := e.keys, shardOf(e.hash)
 	tx.work += removeWork
 	tx.version()
 	before := keys.removal(shard)
-	tx.undo.add(change{kind: removed, entry: e, keys: keys, removal: before})
+	tx.undo.add(change{kind: removed, entry: e, removal: before})
 	keys.unlink(e)
 	keys.setRemoval(shard, max(before, e.version))
-	tx.last = e
 }

@@ -472,40 +472,19 @@ func TestExpiredIsFairAcrossDatabases(t *testing.T) {
 	}
 }
 
-// Calling Advance repeatedly reaches the target time, after which Expired does not need to catch
-// up.
-func TestAdvanceReachesTargetTime(t *testing.T) {
-	s := store.New(2)
-	s.Update(1, 0, func(tx *store.Tx) {
-		tx.Begin(1)
-		for i := range 20_000 {
-			tx.Set(fmt.Appendf(nil, "k%d", i), text("v"), int64(100_000+i))
-		}
-	})
-	calls := 1
-	for ; !s.Advance(110_000); calls++ {
-		if calls > 100 {
-			t.Fatal("Advance did not reach the target time")
-		}
-	}
-	if calls < 3 {
-		t.Errorf("20,000 timers processed in %d calls: the lock is held too long", calls)
-	}
-	if expired, done := s.Expired(nil, 110_000, 500); len(expired) != 500 || done {
-		t.Errorf("after Advance, Expired returned %d, done %v; want 500, false", len(expired), done)
-	}
-}
-
-// A restored store's TTL index starts at the restored timestamp.
-func TestRestoredTTLIndexIsCurrent(t *testing.T) {
+// P4: one call finds an expired key, however many other keys expire shortly afterward.
+func TestExpiredNeedsNoCatchingUp(t *testing.T) {
 	const timestamp = 1_700_000_000_000
-	s := store.New(1)
+	s := store.New(2)
 	s.LoadSystem(store.System{Timestamp: timestamp})
 	for i := range 20_000 {
-		s.LoadRecord(store.Record{Key: fmt.Sprint("k", i), Value: text("v"), ExpireTime: timestamp + 600_000 + int64(i)})
+		s.LoadRecord(store.Record{DB: 1, Key: fmt.Sprint("k", i), Value: text("v"), ExpireTime: timestamp + 620_000 - int64(i)})
 	}
-	if !s.Advance(timestamp + 1) {
-		t.Error("one call of Advance did not reach the target time")
+	if expired, done := s.Expired(nil, timestamp+600_001, 500); len(expired) != 1 || expired[0].Key != "k19999" || !done {
+		t.Errorf("Expired returned %v, done %v; want k19999, true", expired, done)
+	}
+	if expired, done := s.Expired(nil, timestamp+610_000, 500); len(expired) != 500 || done {
+		t.Errorf("Expired returned %d keys, done %v; want 500, false", len(expired), done)
 	}
 }
 

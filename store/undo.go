@@ -13,16 +13,17 @@ type undo struct {
 	ops               uint64 // operation counter at the last savepoint
 }
 
-// change is one undo record, usually for a single entry.
+// change is one undo record, usually for a single entry. Whatever a change displaced stays allocated
+// until the command completes, so that reverting it never has to copy anything.
 type change struct {
 	kind  changeKind
-	entry *Entry
-	keys  *keyspace
+	entry entry // for a flush, only the keys field is set, to the flushed keyspace
 	// The remaining fields hold the values to restore.
 	state      state      // previous state of an assigned entry
 	removal    uint64     // for a removed entry, its shard's previous removal version
-	maxVersion uint64     // previous keys.maxVersion
+	maxVersion uint64     // previous entry.keys.maxVersion
 	saved      *savedCopy // previous databases or system state
+	successor  *keyspace  // the keyspace that replaced a flushed one
 }
 
 // savedCopy holds state that is copied in full before its first change.
@@ -35,8 +36,10 @@ type changeKind uint8
 
 const (
 	inserted changeKind = iota
+	touched             // the entry was assigned, but still has the value in change.state
 	assigned
 	removed
+	flushed
 	replaced // the databases or the system state were replaced
 )
 
@@ -44,10 +47,27 @@ const (
 const maxRetainedChanges = 1024
 
 func (u *undo) add(c change) {
-	if c.keys != nil {
-		c.maxVersion = c.keys.maxVersion
+	if c.entry.header != nil {
+		c.maxVersion, c.entry.undo = c.entry.keys.maxVersion, uint32(len(u.changes))
 	}
 	u.changes = append(u.changes, c)
+}
+
+// assigning must be called before a linked entry's state is replaced by one with the given value.
+// It reports whether the current value is no longer needed afterward.
+func (u *undo) assigning(e entry, next storedValue) (free bool) {
+	// Only the entry's first change since the savepoint needs an undo record.
+	if i := int(e.undo); i < u.last || i >= len(u.changes) || u.changes[i].entry != e {
+		u.add(change{kind: touched, entry: e, state: e.state})
+	}
+	if next == e.value {
+		return false
+	}
+	if c := &u.changes[e.undo]; c.kind == touched {
+		c.kind = assigned
+		return false
+	}
+	return true
 }
 
 func (u *undo) saveSystem(sys System) {
@@ -68,9 +88,22 @@ func (u *undo) saveDatabases(dbs []database) bool {
 	return true
 }
 
-func (u *undo) reset() {
+// commit frees what the command's changes displaced, and empties the undo log.
+func (tx *Tx) commit() {
+	u := &tx.undo
 	if len(u.changes) == 0 {
 		return
+	}
+	for i := range u.changes {
+		switch c := &u.changes[i]; c.kind {
+		case assigned:
+			c.entry.keys.free(c.state.value)
+		case removed:
+			c.entry.free()
+		case flushed:
+			tx.store.retire(c.entry.keys)
+		case inserted, touched, replaced:
+		}
 	}
 	u.truncate(0)
 	if cap(u.changes) > maxRetainedChanges {
@@ -115,7 +148,6 @@ func (tx *Tx) UndoTo(p Savepoint) {
 	clear(tx.events[p.events:])
 	tx.events = tx.events[:p.events]
 	tx.changes = tx.changes[:p.recorded]
-	tx.last = nil
 }
 
 // Undo reverts every change and event since Begin, or since the start of the Update if Begin was
@@ -127,6 +159,7 @@ func (tx *Tx) Undo() {
 
 // revert undoes one change. All later changes must have been undone.
 func (tx *Tx) revert(c *change) {
+	e, keys := c.entry, c.entry.keys
 	switch c.kind {
 	case replaced:
 		if c.saved.system != nil {
@@ -138,18 +171,26 @@ func (tx *Tx) revert(c *change) {
 			tx.store.recountTotal()
 		}
 		return
+	case flushed:
+		tx.store.retire(c.successor)
+		return
 	case inserted:
-		c.keys.unlink(c.entry)
+		keys.unlink(e)
+		e.free()
+	case touched:
+		keys.assign(e, c.state)
 	case assigned:
-		// A reader may still hold the appended bytes, so a later Append must not overwrite them.
-		c.state.value = c.state.value.clipped()
-		c.keys.assign(c.entry, c.state)
+		if c.state.value.onHeap() {
+			// A reader may still hold appended bytes, so a later Append must not overwrite them.
+			v := keys.large.at(c.state.value.ref)
+			*v = v.clipped()
+		}
+		discarded := e.value
+		keys.assign(e, c.state)
+		keys.free(discarded)
 	case removed:
-		c.keys.setRemoval(shardOf(c.entry.hash), c.removal)
-		c.keys.link(c.entry)
+		keys.setRemoval(shardOf(e.hash), c.removal)
+		keys.link(e)
 	}
-	if c.kind != inserted {
-		c.keys.arm(c.entry, tx.store.sys.Timestamp)
-	}
-	c.keys.maxVersion = c.maxVersion
+	keys.maxVersion = c.maxVersion
 }

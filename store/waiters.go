@@ -175,7 +175,7 @@ func (tx *Tx) NextWaiter(p WaitKey) *Waiter {
 	if len(queue) == 0 {
 		return nil
 	}
-	if e := tx.Peek([]byte(p.Key)); e == nil || e.value.typ != p.Type {
+	if e := tx.Peek([]byte(p.Key)); e == nil || e.Type() != p.Type {
 		return nil
 	}
 	return queue[0]
@@ -232,8 +232,8 @@ func (s *Store) ReadyKeys(events []Event) (ready []WaitKey, work int64) {
 }
 
 func (s *Store) typeAt(db int, key string) Type {
-	if e := s.dbs[db].keys.find(s.seeds.hash([]byte(key)), []byte(key)); e != nil {
-		return e.value.typ
+	if e := s.dbs[db].keys.find(s.seeds.hash([]byte(key)), []byte(key)); e.header != nil {
+		return e.value.typ()
 	}
 	return TypeNone
 }

@@ -1,221 +1,175 @@
-// Package ttl implements a hierarchical timing wheel that finds expired items. It has no clock and
-// no notion of keys: callers pass in the time, and items are opaque.
+// Package ttl implements a priority queue that finds expired items. It has no clock and no notion
+// of keys: callers pass in the time, and items are opaque.
 //
-// The wheel is scheme 7 of G. Varghese and T. Lauck, "Hashed and Hierarchical Timing Wheels" (SOSP
-// 1987). A timer's level is the index of the highest byte in which its deadline differs from the
-// wheel's time. This package adds two optimizations: a timer whose deadline is extended stays in
-// its slot until the wheel reaches that slot, and occupancy bitmaps let the wheel skip empty slots.
+// The queue is a 4-ary min-heap ordered by deadline. Unlike a timing wheel, it defers no work, so
+// the time to find an expired item does not depend on how the other deadlines are distributed.
 package ttl
 
-import "math/bits"
-
-const (
-	slotBits  = 8             // a slot of level n spans 2^(8n) ms
-	slots     = 1 << slotBits // slots per level
-	levels    = 64 / slotBits // enough levels for any int64 deadline
-	wordSlots = 64            // slots per word of an occupancy bitmap
+import (
+	"container/heap"
+	"iter"
 )
 
-// Timer represents one item in an Index. The zero Timer is not armed. A Timer belongs to at most
-// one Index, is guarded by the same lock as that Index, and must not be copied while armed.
-type Timer[T any] struct {
-	Item T // set by the owner before the first Arm
+const (
+	arity = 4
+	// pageLen is the number of items per page. The heap is paged so that growing it copies nothing
+	// and shrinking it frees memory.
+	pageLen = 1024
+)
 
-	next *Timer[T]
-	link **Timer[T] // the list head or next field that points to this timer; nil if not armed
-	// The "at" field is the start time (ms) of the timer's slot, or 0 if the timer is in the due
-	// list. It never exceeds the deadline, so the wheel never reaches the slot too late.
-	at       int64
-	deadline int64 // in ms; 0 if not armed
-}
+// Timer records an item's place in an Index. The zero Timer is not armed. The item's owner stores
+// the Timer, and only the Index modifies it.
+type Timer uint32
 
-// Deadline returns the time (ms) at which the timer fires, or 0 if it is not armed.
-func (t *Timer[T]) Deadline() int64 { return t.deadline }
-
-// Index is a set of armed timers, coarsely ordered by deadline. Arming, re-arming and disarming are
-// O(1) and allocate only when a level is first used. Extending a deadline writes only one field.
-// Create an Index with New. It is not safe for concurrent use.
-//
-// Invariants:
-//   - A timer whose slot starts at or before the wheel's time is in the cascading or the due list.
-//   - If a level-n slot has its occupancy bit set, the slot starts after the wheel's time, and the
-//     two times agree in all bytes above byte n. The earliest slot is therefore in the lowest level
-//     that has a bit set.
-//   - An occupancy bit may stay set after its slot has become empty.
+// Index is a set of items with deadlines. Arm and Disarm take O(log n) time at worst and O(1) for a
+// randomly chosen item. Len, Deadline and Due may be called concurrently; the other methods need
+// exclusive access.
 type Index[T any] struct {
-	now       int64 // the wheel's time in ms; never exceeds target
-	target    int64 // latest time passed by a caller, in ms
-	armed     int
-	wheel     [levels]*level[T]
-	cascading *Timer[T]  // timers of the most recently reached slot, not yet redistributed
-	due       *Timer[T]  // expired timers, oldest first; some may have been re-armed since
-	dueTail   **Timer[T] // points to the due list's last "next" field, or to the list head if empty
+	timerOf func(item T) *Timer
+	pages   []*page[T]
+	len     int
 }
 
-// level is one level of the wheel. It has a timer list for each slot and a bitmap of the slots that
-// may be occupied.
-type level[T any] struct {
-	occupied [slots / wordSlots]uint64
-	slot     [slots]*Timer[T]
+type page[T any] struct {
+	deadlines [pageLen]int64
+	items     [pageLen]T
 }
 
-// New returns an empty index at time 0.
-func New[T any]() *Index[T] {
-	x := &Index[T]{}
-	x.dueTail = &x.due
-	return x
-}
+// New returns an empty index. timerOf returns the location of an item's Timer.
+func New[T any](timerOf func(item T) *Timer) *Index[T] { return &Index[T]{timerOf: timerOf} }
 
-// Len returns the number of armed timers.
-func (x *Index[T]) Len() int { return x.armed }
+// Len returns the number of armed items.
+func (x *Index[T]) Len() int { return x.len }
 
-// Arm sets t's deadline, which is in ms and must be positive. t may already be armed.
-func (x *Index[T]) Arm(t *Timer[T], deadline int64) {
-	switch {
-	case t.link == nil:
-		x.armed++
-	case deadline >= t.at:
-		t.deadline = deadline
-		return
-	default:
-		x.unlink(t)
+// Deadline returns the deadline of an item, or 0 if the item is not armed.
+func (x *Index[T]) Deadline(item T) int64 {
+	if t := *x.timerOf(item); t != 0 {
+		return x.deadline(t.position())
 	}
-	t.deadline = deadline
-	x.insert(t)
+	return 0
 }
 
-// Disarm removes t from the index. It does nothing if t is not armed.
-func (x *Index[T]) Disarm(t *Timer[T]) {
-	if t.link == nil {
+// Arm sets the deadline of an item, which may already be armed.
+func (x *Index[T]) Arm(item T, deadline int64) {
+	if t := *x.timerOf(item); t != 0 {
+		x.settle(t.position(), item, deadline)
 		return
 	}
-	x.unlink(t)
-	t.at, t.deadline = 0, 0
-	x.armed--
+	if x.len == len(x.pages)*pageLen {
+		x.pages = append(x.pages, new(page[T]))
+	}
+	x.len++
+	x.settle(x.len-1, item, deadline)
 }
 
-// Advance moves the wheel toward now (ms), taking at most budget steps. Each step visits an
-// occupied slot or moves one timer. Advance returns the number of unused steps, which is positive
-// if the wheel has reached now. The wheel never moves backward.
-func (x *Index[T]) Advance(now int64, budget int) (left int) {
-	x.target = max(x.target, now)
-	if x.armed == 0 {
-		x.clear()
-		x.now = x.target
+// Disarm removes an item from the index. It does nothing if the item is not armed.
+func (x *Index[T]) Disarm(item T) {
+	t := x.timerOf(item)
+	if *t == 0 {
+		return
 	}
-	for ; budget > 0; budget-- {
-		if t := x.cascading; t != nil {
-			x.unlink(t)
-			x.insert(t)
-			continue
+	hole := t.position()
+	*t = 0
+	x.len--
+	if hole != x.len {
+		x.settle(hole, x.item(x.len), x.deadline(x.len))
+	}
+	// Keep one spare page, so that a length near a page boundary does not cause repeated allocation.
+	if last := len(x.pages) - 1; x.len <= (last-1)*pageLen {
+		x.pages[last] = nil
+		x.pages = x.pages[:last]
+	}
+}
+
+// Moved tells the index that an item has a new identity. The Timer must have been copied from the
+// old item.
+func (x *Index[T]) Moved(item T) {
+	if t := *x.timerOf(item); t != 0 {
+		x.put(t.position(), item, x.deadline(t.position()))
+	}
+}
+
+// Due iterates over the items whose deadline is at or before now, earliest first, and yields each
+// with its deadline. The items stay armed. Visiting k items takes O(k log k) time. The index must
+// not be modified during the iteration.
+func (x *Index[T]) Due(now int64) iter.Seq2[T, int64] {
+	return func(yield func(T, int64) bool) {
+		if x.len == 0 || x.deadline(0) > now {
+			return
 		}
-		n, slot, start := x.nextSlot()
-		if n == levels || start > x.target {
-			x.now = x.target
+		next := &frontier{{deadline: x.deadline(0)}}
+		for next.Len() > 0 {
+			first := heap.Pop(next).(node)
+			if !yield(x.item(first.position), first.deadline) {
+				return
+			}
+			for i, end := x.children(first.position); i < end; i++ {
+				if deadline := x.deadline(i); deadline <= now {
+					heap.Push(next, node{i, deadline})
+				}
+			}
+		}
+	}
+}
+
+// settle stores an item in the heap, starting at the vacant position hole and moving other items
+// as needed to restore the heap order.
+func (x *Index[T]) settle(hole int, item T, deadline int64) {
+	fill := func(from int) {
+		x.put(hole, x.item(from), x.deadline(from))
+		hole = from
+	}
+	for hole > 0 && x.deadline((hole-1)/arity) > deadline {
+		fill((hole - 1) / arity)
+	}
+	for {
+		earliest, limit := hole, deadline
+		for i, end := x.children(hole); i < end; i++ {
+			if d := x.deadline(i); d < limit {
+				earliest, limit = i, d
+			}
+		}
+		if earliest == hole {
 			break
 		}
-		x.enter(n, slot, start)
+		fill(earliest)
 	}
-	return budget
+	x.put(hole, item, deadline)
 }
 
-// Due advances the wheel like Advance, then appends up to limit expired timers to dst, oldest
-// first. Each returned timer uses one step of the budget. The timers stay armed, so later calls
-// return them again until they are disarmed. The second result reports whether the wheel has
-// reached the given time and all expired timers were returned.
-func (x *Index[T]) Due(dst []*Timer[T], now int64, limit, budget int) ([]*Timer[T], bool) {
-	reserved := min(limit, budget/2) // steps set aside for returning timers
-	left := x.Advance(now, budget-reserved)
-	reached := left > 0
-	left += reserved
-	for t := x.due; t != nil; left-- {
-		if limit == 0 || left == 0 {
-			return dst, false
-		}
-		next := t.next
-		if t.deadline > x.now {
-			x.unlink(t)
-			x.insert(t)
-		} else {
-			dst = append(dst, t)
-			limit--
-		}
-		t = next
-	}
-	return dst, reached
+// children returns the range of positions that hold the children of position i.
+func (x *Index[T]) children(i int) (first, end int) {
+	first = i*arity + 1
+	return first, min(first+arity, x.len)
 }
 
-// insert puts an unlinked timer into the slot for its deadline.
-func (x *Index[T]) insert(t *Timer[T]) {
-	if t.deadline <= x.now {
-		t.at = 0
-		t.next, t.link = nil, x.dueTail
-		*x.dueTail = t
-		x.dueTail = &t.next
-		return
-	}
-	n := (bits.Len64(uint64(x.now^t.deadline)) - 1) / slotBits
-	if x.wheel[n] == nil {
-		x.wheel[n] = new(level[T])
-	}
-	l, slot := x.wheel[n], int(t.deadline>>(n*slotBits))%slots
-	t.at = t.deadline >> (n * slotBits) << (n * slotBits)
-	l.occupied[slot/wordSlots] |= 1 << (slot % wordSlots)
-	push(&l.slot[slot], t)
+func (x *Index[T]) deadline(i int) int64 { return x.pages[i/pageLen].deadlines[i%pageLen] }
+
+func (x *Index[T]) item(i int) T { return x.pages[i/pageLen].items[i%pageLen] }
+
+func (x *Index[T]) put(i int, item T, deadline int64) {
+	p := x.pages[i/pageLen]
+	p.deadlines[i%pageLen], p.items[i%pageLen] = deadline, item
+	*x.timerOf(item) = Timer(i + 1)
 }
 
-func (x *Index[T]) unlink(t *Timer[T]) {
-	*t.link = t.next
-	if t.next != nil {
-		t.next.link = t.link
-	} else if x.dueTail == &t.next {
-		x.dueTail = t.link
-	}
-	t.next, t.link = nil, nil
+func (t Timer) position() int { return int(t) - 1 }
+
+// frontier holds the expired items whose parents Due has visited. It implements heap.Interface.
+type frontier []node
+
+type node struct {
+	position int
+	deadline int64
 }
 
-// nextSlot finds the earliest slot whose occupancy bit is set. If there is none, n == levels.
-func (x *Index[T]) nextSlot() (n, slot int, start int64) {
-	for n, l := range x.wheel {
-		if l == nil {
-			continue
-		}
-		for i, word := range l.occupied {
-			if word == 0 {
-				continue
-			}
-			slot = i*wordSlots + bits.TrailingZeros64(word)
-			above := x.now >> (n * slotBits) &^ (slots - 1)
-			return n, slot, (above | int64(slot)) << (n * slotBits)
-		}
-	}
-	return levels, 0, 0
-}
+func (f *frontier) Len() int           { return len(*f) }
+func (f *frontier) Less(i, j int) bool { return (*f)[i].deadline < (*f)[j].deadline }
+func (f *frontier) Swap(i, j int)      { (*f)[i], (*f)[j] = (*f)[j], (*f)[i] }
+func (f *frontier) Push(n any)         { *f = append(*f, n.(node)) }
 
-// enter moves the wheel to the start of a slot and moves that slot's timers to the cascading list.
-func (x *Index[T]) enter(n, slot int, start int64) {
-	l := x.wheel[n]
-	x.now = start
-	l.occupied[slot/wordSlots] &^= 1 << (slot % wordSlots)
-	x.cascading, l.slot[slot] = l.slot[slot], nil
-	if x.cascading != nil {
-		x.cascading.link = &x.cascading
-	}
-}
-
-// clear resets the occupancy bitmaps. The index must be empty.
-func (x *Index[T]) clear() {
-	for _, l := range x.wheel {
-		if l != nil {
-			clear(l.occupied[:])
-		}
-	}
-}
-
-func push[T any](head **Timer[T], t *Timer[T]) {
-	t.next, t.link = *head, head
-	if t.next != nil {
-		t.next.link = &t.next
-	}
-	*head = t
+func (f *frontier) Pop() any {
+	last := (*f)[len(*f)-1]
+	*f = (*f)[:len(*f)-1]
+	return last
 }

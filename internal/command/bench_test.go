@@ -11,15 +11,16 @@ import (
 // sink keeps the compiler from optimizing away benchmarked calls.
 var sink resp.Value
 
-// Common commands allocate only to copy the value and, if they emit a second event, to grow the
-// event list. The measurement includes command lookup and argument checking.
+// Common commands allocate only to copy a value out of the store, to copy the key for their events
+// and, if they emit a second event, to grow the event list. The measurement includes command lookup
+// and argument checking.
 func TestCommonCommandAllocations(t *testing.T) {
 	table := dataTable(t)
 	for _, c := range []struct {
 		args  []string
 		limit float64
 	}{
-		{[]string{"GET", "key"}, 0},
+		{[]string{"GET", "key"}, 1},
 		{[]string{"get", "missing"}, 0},
 		{[]string{"SET", "key", "a value of some length"}, 2},
 		{[]string{"sEt", "key", "a value of some length", "eX", "100"}, 3},
@@ -28,7 +29,7 @@ func TestCommonCommandAllocations(t *testing.T) {
 		{[]string{"PEXPIRE", "key", "100000"}, 1},
 		{[]string{"EXISTS", "key", "missing"}, 0},
 		{[]string{"TTL", "key"}, 0},
-		{[]string{"INCR", "counter"}, 2},
+		{[]string{"INCR", "counter"}, 3},
 	} {
 		args := byteArgs(c.args)
 		st := newStore()

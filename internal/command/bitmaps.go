@@ -110,7 +110,7 @@ func setBit(tx *store.Tx, op bitOp) resp.Value {
 	if was != is || length > int64(len(old)) {
 		value := resized(tx, old, length)
 		putBit(value, op.offset, is)
-		setString(tx, op.key, value, store.KeepTTL, "setbit")
+		adoptString(tx, op.key, value, store.KeepTTL, "setbit")
 	}
 	return resp.Int(int64(was))
 }
@@ -360,6 +360,6 @@ func combineBits(tx *store.Tx, op bitwiseOp) resp.Value {
 		}
 		op.combine(result, b)
 	}
-	setString(tx, op.to, result, 0, "set")
+	adoptString(tx, op.to, result, 0, "set")
 	return resp.Int(int64(length))
 }

@@ -235,7 +235,7 @@ func bitField(tx *store.Tx, op bitFieldOp) resp.Value {
 		}
 	}
 	if changed {
-		setString(tx, op.key, value, store.KeepTTL, "setbit")
+		adoptString(tx, op.key, value, store.KeepTTL, "setbit")
 	}
 	return resp.Array(replies...)
 }

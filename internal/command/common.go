@@ -50,6 +50,9 @@ func parseKeys(args [][]byte) ([][]byte, error) { return args[1:], nil }
 // find returns the key's entry, or nil if the key does not exist. It returns an error if the key
 // holds a type other than t.
 func find(r *store.Reader, key []byte, t store.Type) (*store.Entry, error) {
+	if r.Left() < 0 { // stop a command that is copying too many values
+		return nil, resp.ErrWork
+	}
 	e := r.Find(key)
 	if e != nil && e.Type() != t {
 		return nil, resp.ErrWrongType
@@ -101,8 +104,14 @@ func bulkBytes(b []byte) resp.Value {
 	return resp.Bulk(b)
 }
 
-// setString takes ownership of value, stores it at key and records the event.
+// setString stores a copy of value at key and records the event.
 func setString(tx *store.Tx, key, value []byte, expireTime int64, event string) {
+	tx.SetString(key, value, expireTime)
+	tx.Notify(store.ClassString, event, key)
+}
+
+// adoptString is like setString, but takes ownership of value, which avoids copying a large one.
+func adoptString(tx *store.Tx, key, value []byte, expireTime int64, event string) {
 	tx.Set(key, store.StringValue(value), expireTime)
 	tx.Notify(store.ClassString, event, key)
 }

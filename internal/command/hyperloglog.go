@@ -52,7 +52,7 @@ func findSketch(r *store.Reader, key []byte) (*store.Entry, *hyperloglog.Sketch,
 }
 
 func storeSketch(tx *store.Tx, key []byte, s *hyperloglog.Sketch) {
-	setString(tx, key, clone(s.Bytes()), store.KeepTTL, "pfadd")
+	setString(tx, key, s.Bytes(), store.KeepTTL, "pfadd")
 }
 
 func pfadd(tx *store.Tx, op namesOp) resp.Value {

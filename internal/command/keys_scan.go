@@ -54,10 +54,14 @@ func alwaysHeavy(h Handler) Handler {
 
 const nameWork = 50
 
-// nameList returns an array reply of key names, which share memory with the store.
+// nameList returns an array reply of key names.
 func nameList(names []string) resp.Value {
 	const stringBytes = 16
-	return resp.Lazy(resp.KindArray, len(names), mapped(slices.Values(names), resp.BulkString)).AtMost(stringBytes * int64(cap(names)))
+	size := stringBytes * int64(cap(names))
+	for _, name := range names {
+		size += int64(len(name))
+	}
+	return resp.Lazy(resp.KindArray, len(names), mapped(slices.Values(names), resp.BulkString)).AtMost(size)
 }
 
 func keys(r *store.Reader, pattern []byte) resp.Value {
@@ -65,9 +69,9 @@ func keys(r *store.Reader, pattern []byte) resp.Value {
 	m := matcher{pattern: pattern, left: matchWork, reader: r}
 	for cursor := uint64(0); ; {
 		cursor = r.Scan(cursor, keysPerStep, func(e *store.Entry) {
-			if m.matches(e.Key()) && r.CanSeeKey(e.Key()) {
-				r.Spend(nameWork)
-				list = append(list, e.Key())
+			if key := e.Key(); m.matches(key) && r.CanSeeKey(key) {
+				r.Spend(nameWork + int64(len(key)))
+				list = append(list, key)
 			}
 		})
 		if cursor == 0 || m.exhausted() {
@@ -77,12 +81,11 @@ func keys(r *store.Reader, pattern []byte) resp.Value {
 }
 
 func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
-	now := f.Now()
 	var list []string
 	m := matcher{pattern: pattern, left: matchWork}
-	err := f.Each(db, func(rec store.Record) error {
-		if rec.Live(now) && m.matches(rec.Key) && f.CanSeeKey(rec.Key) {
-			list = append(list, rec.Key)
+	err := f.EachKey(db, func(key string) error {
+		if m.matches(key) && f.CanSeeKey(key) {
+			list = append(list, key)
 		}
 		if m.exhausted() {
 			return resp.ErrPattern
@@ -230,9 +233,12 @@ func parseCursor(text []byte) (uint64, bool) {
 func scan(r *store.Reader, op scanOp) resp.Value {
 	p := op.page(r)
 	next := r.Scan(op.cursor, op.count, func(e *store.Entry) {
-		if op.ofType(e) && (op.pattern == nil || p.matches(e.Key())) && r.CanSeeKey(e.Key()) {
-			r.Spend(valueWork + int64(len(e.Key())))
-			p.list = append(p.list, resp.BulkString(e.Key()))
+		if !op.ofType(e) {
+			return
+		}
+		if key := e.Key(); (op.pattern == nil || p.matches(key)) && r.CanSeeKey(key) {
+			r.Spend(valueWork + int64(len(key)))
+			p.list = append(p.list, resp.BulkString(key))
 		}
 	})
 	return p.reply(next)
@@ -277,8 +283,8 @@ func randomKey(r *store.Reader, _ none) resp.Value {
 		if e == nil {
 			break
 		}
-		if r.CanSeeKey(e.Key()) {
-			return resp.BulkString(e.Key())
+		if key := e.Key(); r.CanSeeKey(key) {
+			return resp.BulkString(key)
 		}
 	}
 	return resp.Null

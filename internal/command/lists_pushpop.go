@@ -300,7 +300,7 @@ func lmove(tx *store.Tx, op lmoveOp) resp.Value {
 	item := op.take.item(&before)
 	tx.Spend(2*changeWork + copyWork(len(item)))
 	op.take.drop(&left, 1)
-	if source == target {
+	if string(op.from) == string(op.to) {
 		op.put.push(&left, item)
 		storeCollection(tx, source, op.to, store.TypeList, left.Body(), op.put.pushEvent())
 		tx.Notify(store.ClassList, op.take.popEvent(), op.from)

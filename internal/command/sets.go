@@ -96,7 +96,7 @@ func smove(tx *store.Tx, op smoveOp) resp.Value {
 		return resp.Err(err)
 	}
 	source, target := tx.Reader.Set(from), tx.Reader.Set(to)
-	if from == to || !source.Has(op.member) {
+	if string(op.from) == string(op.to) || !source.Has(op.member) {
 		return resp.Flag(source.Has(op.member))
 	}
 	tx.Spend(2 * changeWork)

@@ -202,6 +202,9 @@ func (op *combineOp) sources(r *store.Reader) ([]source, error) {
 		if op.weights != nil {
 			in[i].weight = op.weights[i]
 		}
+		if r.Left() < 0 {
+			return nil, resp.ErrWork
+		}
 		e := r.Find(key)
 		if e != nil && e.Type() == store.TypeSet {
 			plain := r.Set(e)

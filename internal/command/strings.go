@@ -67,8 +67,11 @@ func mget(r *store.Reader, keys [][]byte) resp.Value {
 }
 
 func strlen(r *store.Reader, key []byte) resp.Value {
-	b, err := stringAt(r, key)
-	return errOr(err, resp.Int(int64(len(b))))
+	e, err := findString(r, key)
+	if err != nil || e == nil {
+		return errOr(err, resp.Zero)
+	}
+	return resp.Int(int64(e.StringLen()))
 }
 
 // rangeOp is an inclusive range within a string or list. Negative indexes count from the end.

@@ -56,7 +56,7 @@ func appendString(tx *store.Tx, op keyValueOp) resp.Value {
 		return resp.Err(resp.ErrTooBig)
 	}
 	if e == nil {
-		tx.Set(op.key, store.StringValue(clone(op.value)), 0)
+		tx.SetString(op.key, op.value, 0)
 	} else {
 		tx.Append(e, op.value)
 	}
@@ -116,7 +116,7 @@ func setRange(tx *store.Tx, op setRangeOp) resp.Value {
 	}
 	value := resized(tx, old, length)
 	copy(value[op.offset:], op.value)
-	setString(tx, op.key, value, store.KeepTTL, "setrange")
+	adoptString(tx, op.key, value, store.KeepTTL, "setrange")
 	return resp.Int(length)
 }
 

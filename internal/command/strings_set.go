@@ -158,7 +158,7 @@ func set(tx *store.Tx, op setOp) resp.Value {
 			return reply
 		}
 	}
-	setString(tx, op.key, clone(op.value), expireTime, "set")
+	setString(tx, op.key, op.value, expireTime, "set")
 	if op.expiry.given {
 		notifyExpire(tx, op.key, expireTime)
 	}
@@ -169,7 +169,7 @@ func setNX(tx *store.Tx, op keyValueOp) resp.Value {
 	if tx.Find(op.key) != nil {
 		return resp.Zero
 	}
-	setString(tx, op.key, clone(op.value), 0, "set")
+	setString(tx, op.key, op.value, 0, "set")
 	return resp.One
 }
 
@@ -214,7 +214,7 @@ func parsePairs(command string) func(args [][]byte) ([][]byte, error) {
 
 func mset(tx *store.Tx, pairs [][]byte) resp.Value {
 	for i := 0; i < len(pairs); i += 2 {
-		setString(tx, pairs[i], clone(pairs[i+1]), 0, "set")
+		setString(tx, pairs[i], pairs[i+1], 0, "set")
 	}
 	return resp.OK
 }

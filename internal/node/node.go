@@ -259,16 +259,19 @@ func (n *Node) buildInMemory(c *config.Config) {
 func (n *Node) close() error {
 	listen.Close(n.sockets.all())
 	if n.raft == nil {
+		n.state.Close()
 		return nil
 	}
 	var err error
 	if n.backupFeed != nil {
 		err = n.backupFeed.Close()
 	}
-	err = errors.Join(err, n.raft.Close())
-	// After an error, the state machine may still be running.
-	if err != nil || n.crashLoop.Guard == nil {
-		return err
+	if err = errors.Join(err, n.raft.Close()); err != nil {
+		return err // the state machine may still be running
+	}
+	n.state.Close()
+	if n.crashLoop.Guard == nil {
+		return nil
 	}
 	return n.crashLoop.Close()
 }

@@ -67,7 +67,7 @@ func Build(ctx context.Context, pkg, patch, out string) error {
 		return err
 	}
 	_, err = run(ctx, module, "env", "GOROOT="+goroot, "GOTOOLCHAIN=local", "CGO_ENABLED=0", filepath.Join(goroot, "bin/go"),
-		"build", "-trimpath", "-pgo=off", "-buildvcs=false", "-tags", "simulation,level2", "-overlay", index, "-o", out, pkg)
+		"build", "-trimpath", "-pgo=off", "-buildvcs=false", "-tags", "simulation,level2,poison", "-overlay", index, "-o", out, pkg)
 	return err
 }
 

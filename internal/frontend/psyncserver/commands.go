@@ -65,6 +65,9 @@ func (w *writer) change(c *store.Change) {
 	case store.ChangedKey:
 		w.selectDB(c.DB)
 		w.key([]byte(c.Key), &c.Before, &c.After)
+	case store.ChangedTTL:
+		w.selectDB(c.DB)
+		w.expireTime([]byte(c.Key), &c.Before, &c.After)
 	case store.FlushedDB:
 		w.selectDB(c.DB)
 		w.command("FLUSHDB")
@@ -163,6 +166,11 @@ func (w *writer) key(key []byte, before, after *store.Content) {
 		}
 		before = &old
 	}
+	w.expireTime(key, before, after)
+}
+
+// expireTime emits a command that updates a key's TTL, unless the TTL is unchanged.
+func (w *writer) expireTime(key []byte, before, after *store.Content) {
 	switch {
 	case before.ExpireTime == after.ExpireTime:
 	case after.ExpireTime == 0:

@@ -81,17 +81,20 @@ func (s *stream) Changed(changes []store.Change) {
 	size := int64(0)
 	for i := range changes {
 		c := &changes[i]
-		size += changeBytes + int64(len(c.Text)) + retainedBytes(c)
+		size += changeBytes + int64(len(c.Key)+len(c.Text)) + retainedBytes(c)
 	}
 	s.add(queued{changes: changes}, size)
 }
 
-// retainedBytes estimates the memory that a queued change keeps alive. The new value is live
-// anyway, and APPEND reuses the old value's memory.
+// retainedBytes estimates the memory that a queued change keeps alive. A large new value is live
+// anyway, whereas a small one is a copy. APPEND reuses a large old value's memory.
 func retainedBytes(c *store.Change) int64 {
 	was, is := c.Before.Value.Bytes(), c.After.Value.Bytes()
 	if len(was) > 0 && len(is) > 0 && &was[0] == &is[0] {
 		return 0
+	}
+	if len(is) <= store.MaxCopied {
+		return weight(&c.Before.Value) + int64(len(is))
 	}
 	return weight(&c.Before.Value)
 }

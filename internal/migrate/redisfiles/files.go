@@ -77,6 +77,7 @@ func Open(ctx context.Context, path string) (*Data, error) {
 func (d *Data) Close() error {
 	if d.rdb == nil {
 		closeParts(d.replayed.parts)
+		d.replayed.store.Close()
 		return nil
 	}
 	return d.rdb.Close()

@@ -159,6 +159,7 @@ func (r *Replicator) executeInScratch(effects []command.Effect) (written []store
 		return nil, nil, err
 	}
 	scratch := r.newScratch(names)
+	defer scratch.Close()
 	loaded := scratch.Ops()
 	if err := r.execute(scratch, effects); err != nil {
 		return nil, nil, err

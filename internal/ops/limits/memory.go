@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"sync/atomic"
 
 	"github.com/holdfast/holdfast/internal/config"
@@ -21,7 +22,8 @@ import (
 const MaxEntryBytes = 60 << 20
 
 // Memory keeps the process within memory-limit by making the master reject new data as usage
-// approaches the limit. See docs/adr/0042-memory.md.
+// approaches the limit. It also returns unused memory to the operating system. See
+// docs/adr/0042-memory.md.
 type Memory struct {
 	log      *slog.Logger
 	settings *config.Settings
@@ -37,8 +39,9 @@ type Memory struct {
 	// The remaining fields are owned by the Run goroutine.
 	meter    *memlimit.Meter
 	cycle    uint64 // most recent GC cycle observed
-	dataAtGC int64  // lower bound on the dataset size at that cycle
-	lastData int64  // dataset size at the previous measurement
+	dataAtGC int64  // lower bound on the dataset's share of the heap at that cycle
+	lastData int64  // the dataset's share of the heap at the previous measurement
+	peak     int64  // largest dataset size since the heap was last released
 	low      bool   // whether the low-memory error has been logged
 }
 
@@ -75,6 +78,10 @@ const (
 	// recoveredPercent is the usage, as a percentage of the limit, below which the node logs that
 	// memory has recovered.
 	recoveredPercent = 70
+	// compactSteps limits compaction to about a tenth of the default heartbeat interval.
+	compactSteps = 64
+	// minShrinkage is how many bytes the dataset must shrink by before the heap is released.
+	minShrinkage = 32 << 20
 )
 
 // Beat signals that a heartbeat interval has passed. It does not block.
@@ -89,17 +96,31 @@ func (m *Memory) Used() int64 { return m.used.Load() }
 // CheckScripts returns an error if the script memory limit in c is too high for this machine.
 func (m *Memory) CheckScripts(c *config.Config) error { return c.CheckScriptMemory(m.machine) }
 
-// Run measures memory usage periodically until ctx is canceled.
+// Run compacts the store and measures memory usage periodically until ctx is canceled.
 func (m *Memory) Run(ctx context.Context) error {
 	for beats := 1; ; beats++ {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-m.beat:
+			m.reclaim()
 			if beats%memoryBeats == 0 {
 				m.measure()
 			}
 		}
+	}
+}
+
+// reclaim returns unused memory to the operating system. It releases the Go heap whenever the
+// dataset has halved, because the runtime of an idle node would take many minutes to do so.
+func (m *Memory) reclaim() {
+	for steps := 0; steps < compactSteps && m.state.Compact(); steps++ {
+	}
+	data := m.state.Used()
+	m.peak = max(m.peak, data)
+	if m.pacer != nil && m.peak-data > max(data, minShrinkage) {
+		m.peak = data
+		debug.FreeOSMemory()
 	}
 }
 
@@ -108,18 +129,18 @@ func (m *Memory) Run(ctx context.Context) error {
 func (m *Memory) measure() {
 	limit := m.settings.Config().EffectiveMemoryLimit(m.machine)
 	m.limit.Store(limit)
-	inUse, data := m.inUse()
+	inUse, slabs, data := m.inUse()
 	if m.pacer != nil {
-		m.pacer.Pace(inUse, limit)
+		m.pacer.Pace(inUse-slabs, slabs, limit)
 	}
 	if limit == 0 {
 		m.state.SetCeiling(math.MaxInt64)
 		return
 	}
 	full := limit / 100 * fullPercent
-	if inUse > full && data-m.dataAtGC > limit/100*overcountPercent {
+	if inUse > full && m.lastData-m.dataAtGC > limit/100*overcountPercent {
 		runtime.GC() // data may be counted twice, for example after a snapshot restore
-		inUse, data = m.inUse()
+		inUse, _, data = m.inUse()
 	}
 	m.state.SetCeiling(data + full - inUse)
 	switch attrs := []any{"in_use", inUse, "limit", limit}; {
@@ -132,20 +153,20 @@ func (m *Memory) measure() {
 	}
 }
 
-// inUse returns the total memory that the process needs and how much of it is the dataset. The
-// total is measured only at GC cycles, so an upper bound on the dataset's growth since the last
-// cycle is added to it.
-func (m *Memory) inUse() (all, data int64) {
-	need := m.meter.Read()
+// inUse returns the total memory that the process needs, the part of it that is in slabs, and the
+// size of the dataset. The heap is measured only at GC cycles, so an upper bound on the growth of
+// the large values since the last cycle is added to it.
+func (m *Memory) inUse() (all, slabs, data int64) {
 	data = m.state.Used()
+	need, heapData := m.meter.Read(), m.state.HeapUsed()
 	if need.Cycle != m.cycle { // a GC cycle has run since the previous measurement
-		m.cycle, m.dataAtGC = need.Cycle, min(m.lastData, data)
+		m.cycle, m.dataAtGC = need.Cycle, min(m.lastData, heapData)
 	}
-	m.lastData = data
-	// Copies of a key share memory only until the next restart, so they count in full.
-	all = max(need.Live+data-m.dataAtGC, data) + need.Other
+	m.lastData = heapData
+	// Copies of a large value share memory only until the next restart, so they count in full.
+	all = max(need.Slabs+max(need.Live+heapData-m.dataAtGC, heapData), data) + need.Other
 	m.used.Store(all)
-	return all, data
+	return all, need.Slabs, data
 }
 
 // Refusal returns the error for writes that add data, or nil if the master currently accepts them.

@@ -212,10 +212,11 @@ func (o Offline) VerifyBackup(ctx context.Context, b *backup.Backup, location ba
 				return r.Apply(e)
 			})
 		}
+		digest = r.Digest()
+		r.Close()
 		if err != nil && !errors.Is(err, errNextSnapshot) {
 			return err
 		}
-		digest = r.Digest()
 	}
 	return nil
 }

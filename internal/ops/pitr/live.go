@@ -76,6 +76,7 @@ func (o Offline) RestoreLive(ctx context.Context, p Target) (report string, err 
 	if err != nil {
 		return "", err
 	}
+	defer r.Close()
 	l := &liveRestore{LiveCluster: p.Into, cluster: h.id(), replay: r}
 	if err := h.Close(); err != nil {
 		return "", err

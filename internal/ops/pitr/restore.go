@@ -70,6 +70,7 @@ func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64
 		return 0, "", err
 	}
 	defer func() { err = errors.Join(err, h.Close()) }()
+	defer r.Close()
 	if err := p.checkUndo(r, false); err != nil {
 		return 0, p.logReport(r), err
 	}
@@ -90,6 +91,7 @@ func (o Offline) Restore(ctx context.Context, c *datadir.Options, p Target, with
 		return "", err
 	}
 	defer func() { err = errors.Join(err, h.Close()) }()
+	defer r.Close()
 	if err := cmp.Or(p.checkReached(r, at), p.checkUndo(r, r.Withheld() > 0)); err != nil {
 		return p.logReport(r), err
 	}
@@ -173,6 +175,7 @@ func (o Offline) replay(ctx context.Context, p *Target) (h history, r *raftfsm.R
 		err = h.Each(next, func(e *raft.Log) error { return cmp.Or(ctx.Err(), r.Apply(e)) })
 	}
 	if err != nil {
+		r.Close()
 		return nil, nil, errors.Join(err, h.Close())
 	}
 	// A future time selects the end of the log, so that it does not expire any keys.

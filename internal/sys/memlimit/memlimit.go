@@ -9,6 +9,8 @@ import (
 	// Importing the module's root package would set GOMEMLIMIT; this subpackage has no side
 	// effects.
 	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/holdfast/holdfast/internal/sys/slab"
 )
 
 // Limit returns the lowest memory limit of the process's cgroup and its ancestors, in bytes, or 0
@@ -58,6 +60,8 @@ type Usage struct {
 	Live int64
 	// Other is non-heap memory such as stacks, in bytes.
 	Other int64
+	// Slabs is the memory that package slab holds outside the Go runtime, in bytes.
+	Slabs int64
 	// Cycle is the sequence number of the last garbage collection.
 	Cycle uint64
 }
@@ -72,5 +76,6 @@ func (m *Meter) Read() Usage {
 		return int64(m.samples[i].Value.Uint64())
 	}
 	other := value(total) - value(objects) - value(unused) - value(free) - value(released)
-	return Usage{Live: value(live), Other: other, Cycle: uint64(value(cycles))}
+	slabs, _ := slab.OffHeap()
+	return Usage{Live: value(live), Other: other, Slabs: slabs, Cycle: uint64(value(cycles))}
 }
