@@ -105,7 +105,7 @@ linters:
       - {path: cmd/, linters: [forbidigo], text: fmt}
       - {path: _test\.go, linters: [errcheck, funlen, gocognit, gosec, noctx, unparam]}
       # These packages are test code, although their files are not named _test.go.
-      - {path: 'internal/testkit/(clientlib|deployment|differential|harness|verify|workload)/', linters: [errcheck, gosec]}
+      - {path: 'internal/testkit/(clientlib|deployment|differential|harness|partition|verify|workload)/', linters: [errcheck, gosec]}
       - {path: integration/sim/, linters: [gosec]} # needs no secure random numbers, and its paths are trusted
       - {path: _test\.go, linters: [forbidigo], text: 'clock|panic|logger'}
       # Tests with real processes measure real time and poll with a deadline.

@@ -1,7 +1,6 @@
 package migration_test
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -25,22 +24,8 @@ type sourceServer struct {
 // Short runs use only the first.
 func sourceServers(t testing.TB) (list []sourceServer) {
 	t.Helper()
-	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
-		for _, binary := range []string{"redis-server", "valkey-server"} {
-			path := filepath.Join(dir, binary)
-			about, err := exec.CommandContext(t.Context(), path, "--version").Output()
-			fields := strings.Fields(string(about)) // for example, "Redis server v=7.0.15"
-			if err != nil || len(fields) < 3 {
-				continue
-			}
-			version := strings.TrimPrefix(fields[2], "v=")
-			first, _, _ := strings.Cut(version, ".")
-			major, err := strconv.Atoi(first)
-			s := sourceServer{path, fields[0] + " " + version, major}
-			if err == nil && !slices.ContainsFunc(list, func(o sourceServer) bool { return o.name == s.name }) {
-				list = append(list, s)
-			}
-		}
+	for _, b := range testkit.RedisBinaries() {
+		list = append(list, sourceServer{b.Path, b.String(), b.Version[0]})
 	}
 	if len(list) == 0 {
 		t.Fatal("redis-server is not on the PATH")

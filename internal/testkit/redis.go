@@ -1,11 +1,14 @@
 package testkit
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 )
@@ -25,6 +28,47 @@ func (r *Redis) Addr() string { return Loopback(r.Port) }
 // OracleVersion is the redis-server version that tests compare against.
 const OracleVersion = "7.0.15"
 
+// RedisBinary is an installed Redis or Valkey server.
+type RedisBinary struct {
+	Path    string
+	Product string // "Redis" or "Valkey"
+	Version []int  // major version first
+}
+
+// String returns the product and its version, for example "Redis 7.0.15".
+func (b RedisBinary) String() string {
+	parts := make([]string, len(b.Version))
+	for i, n := range b.Version {
+		parts[i] = strconv.Itoa(n)
+	}
+	return b.Product + " " + strings.Join(parts, ".")
+}
+
+// RedisBinaries returns one binary for each version of redis-server or valkey-server on the PATH,
+// in the order of the PATH.
+func RedisBinaries() (list []RedisBinary) {
+	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
+		for _, name := range []string{"redis-server", "valkey-server"} {
+			b, ok := identifyRedis(filepath.Join(dir, name))
+			if ok && !slices.ContainsFunc(list, func(o RedisBinary) bool { return o.String() == b.String() }) {
+				list = append(list, b)
+			}
+		}
+	}
+	return list
+}
+
+// identifyRedis asks the program at path for its version. It returns false if there is no such
+// program or if the program is not a Redis or Valkey server.
+func identifyRedis(path string) (RedisBinary, bool) {
+	about, err := exec.CommandContext(context.Background(), path, "--version").Output() //nolint:gosec // found on the PATH
+	b := RedisBinary{Path: path, Version: make([]int, 3)}
+	if err == nil {
+		_, err = fmt.Sscanf(string(about), "%s server v=%d.%d.%d", &b.Product, &b.Version[0], &b.Version[1], &b.Version[2])
+	}
+	return b, err == nil
+}
+
 // StartRedis starts a redis-server without persistence and waits until it responds. The given
 // directives (for example "--appendonly", "yes") override the defaults.
 func StartRedis(tb testing.TB, directives ...string) *Redis {
@@ -43,12 +87,12 @@ func StartRedisBinary(tb testing.TB, program string, directives ...string) *Redi
 	return startRedis(tb, program, port, dir, args)
 }
 
-// StartReplica starts a redis-server that replicates from master and waits until
-// the link is up.
+// StartReplica starts a server that runs the same binary as master and replicates from it. It waits
+// until the link is up.
 func StartReplica(tb testing.TB, master *Redis, directives ...string) *Redis {
 	tb.Helper()
 	args := append([]string{"--replicaof", "127.0.0.1 " + strconv.Itoa(master.Port)}, directives...)
-	r := StartRedis(tb, args...)
+	r := StartRedisBinary(tb, master.path, args...)
 	c := MustDial(tb, r.Addr())
 	Eventually(tb, startTimeout, "replication link", func() error {
 		role, err := c.Do("ROLE")

@@ -40,7 +40,7 @@ func Sandbox(t *testing.T) bool {
 		t.Skip("needs Linux namespaces")
 	}
 	if os.Getenv(sandboxEnv) != "" {
-		runTool(t, "ip", "link", "set", "lo", "up")
+		EnterSandbox(t)
 		return true
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -66,14 +66,29 @@ func Sandbox(t *testing.T) bool {
 			args = append(args, "-"+f.Name+"="+f.Value.String())
 		}
 	})
-	cmd := withNamespaces(exec.CommandContext(ctx, self, args...)) //nolint:gosec // re-executes the test binary
-	cmd.Env = append(os.Environ(), sandboxEnv+"=1", sandboxBinDirEnv+"="+builtDir(t), "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
+	cmd := SandboxCommand(ctx, self, args...)
+	cmd.Env = append(cmd.Env, sandboxBinDirEnv+"="+builtDir(t))
 	out, err := cmd.CombinedOutput()
 	t.Logf("inside:\n%s", out)
 	if err != nil {
 		t.Errorf("sandboxed test failed: %v", err)
 	}
 	return false
+}
+
+// SandboxCommand returns a command that runs in the namespaces of a Sandbox and dies with this
+// process. It is for programs other than tests, which must then call EnterSandbox.
+func SandboxCommand(ctx context.Context, path string, args ...string) *exec.Cmd {
+	cmd := withNamespaces(exec.CommandContext(ctx, path, args...)) //nolint:gosec // set by the test
+	cmd.Env = append(os.Environ(), sandboxEnv+"=1", "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
+	return cmd
+}
+
+// EnterSandbox sets up the namespaces of a process that SandboxCommand started.
+func EnterSandbox(tb testing.TB) {
+	tb.Helper()
+	needSandbox(tb)
+	runTool(tb, "ip", "link", "set", "lo", "up")
 }
 
 // CheckNamespaces returns an error if this process cannot create the namespaces of a Sandbox.

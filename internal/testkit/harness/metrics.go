@@ -57,7 +57,7 @@ func Metric(t testing.TB, n *testkit.Node, name string) (float64, error) {
 }
 
 // PeakRSS returns the peak resident memory of a process in bytes. It works only on Linux.
-func PeakRSS(t *testing.T, pid int) int64 {
+func PeakRSS(t testing.TB, pid int) int64 {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
