@@ -162,9 +162,9 @@ chaos: deps ## run real processes under random faults for DURATION= (10m); SEED=
 
 ##@ Performance
 
-bench: ## run the Go benchmarks, then compare Holdfast with Redis
+bench: ## run the Go benchmarks, then compare Holdfast with Redis and Valkey and update docs/performance.md
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem $(UNIT)
-	$(GO) run ./integration/bench
+	$(GO) run ./integration/bench all -save
 
 bench-compare: ## compare the Go benchmarks of REF= (HEAD) with the working tree
 	@dir=$$(mktemp -d); trap 'git worktree remove --force "$$dir/ref"; rm -rf "$$dir"' EXIT; \

@@ -323,19 +323,3 @@ func TestLeaseComparison(t *testing.T) {
 		t.Errorf("got %q, want %q", b.String(), want)
 	}
 }
-
-// Each value type stays within its memory budget after being written twice.
-func TestMemoryOfValues(t *testing.T) {
-	maxBytes := []int64{750, 1000, 1000, 110} // budget in bytes for each of valueShapes
-	for i, k := range valueShapes() {
-		k.keys = max(k.keys/5, 5)
-		each, reported, err := memoryOfStore(k)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Logf("%s: %d bytes, MEMORY USAGE %d", k.name, each, reported)
-		if each > maxBytes[i] || reported < each*85/100 || reported > each*115/100 {
-			t.Errorf("%s: uses %d bytes, want at most %d; MEMORY USAGE reports %d", k.name, each, maxBytes[i], reported)
-		}
-	}
-}

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -28,6 +29,9 @@ func newHost(out io.Writer) *host { return &host{out: out} }
 
 // Helper is a no-op.
 func (h *host) Helper() {}
+
+// Context returns a context that is never canceled.
+func (h *host) Context() context.Context { return context.Background() }
 
 // Failed reports whether a helper has failed.
 func (h *host) Failed() bool { return h.failed }
@@ -77,6 +81,13 @@ func (h *host) guard(f func() error) (err error) {
 		}
 	}()
 	return f()
+}
+
+// withHost calls f with a new host, which it closes afterward, and returns f's failure.
+func withHost(out io.Writer, f func(h *host) error) error {
+	h := newHost(out)
+	defer h.close()
+	return h.guard(func() error { return f(h) })
 }
 
 // close runs the cleanups in reverse order of registration.

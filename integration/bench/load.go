@@ -40,6 +40,10 @@ type load struct {
 	hist     *hdrhistogram.Histogram // latency in µs
 	done     int64                   // commands completed while recording
 	record   bool
+	// fresh, if not nil, appends the next batch and replaces batches.
+	fresh func(b []byte) []byte
+	open  bool  // batches are sent on a schedule rather than after each reply
+	idle  []int // if open, the connections that have no batch in flight
 }
 
 // conn is a client connection of the load generator.
@@ -47,9 +51,10 @@ type conn struct {
 	fd      int
 	tls     *tls.Conn     // nil without TLS
 	next    int           // index of the next batch to send
+	batch   []byte        // buffer for load.fresh
 	out     []byte        // unsent remainder of the current batch
 	parser  parser        // counts replies
-	sent    time.Duration // when the current batch was sent
+	sent    time.Duration // when the current batch was sent or scheduled
 	waiting bool          // registered for EPOLLOUT because the send buffer is full
 }
 
@@ -58,6 +63,14 @@ func newLoad(addr string, tlsConfig *tls.Config, o op, c cell, opts options) (*l
 	l := &load{
 		batches: buildBatches(o, c.pipeline, opts), replies: c.pipeline, commands: c.pipeline,
 		buf: make([]byte, readBytes), hist: hdrhistogram.New(1, time.Minute.Microseconds(), 3),
+	}
+	if o.newKeys {
+		l.fresh = func(b []byte) []byte {
+			for range c.pipeline {
+				b = o.build(b, keyName(opts.keys+rand.IntN(1<<40)), "") //nolint:gosec // not security-sensitive
+			}
+			return b
+		}
 	}
 	if o.perCommand != nil {
 		l.replies *= 2
@@ -231,6 +244,10 @@ func (l *load) serve(i int, events uint32, now time.Duration) error {
 			return err
 		}
 	}
+	if l.open {
+		l.idle = append(l.idle, i)
+		return nil
+	}
 	return l.sendNext(i, now)
 }
 
@@ -238,6 +255,10 @@ func (l *load) sendNext(i int, now time.Duration) error {
 	c := l.conns[i]
 	c.out, c.sent = l.batches[c.next], now
 	c.next = (c.next + 1) % len(l.batches)
+	if l.fresh != nil {
+		c.batch = l.fresh(c.batch[:0])
+		c.out = c.batch
+	}
 	return l.flush(i)
 }
 

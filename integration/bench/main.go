@@ -1,11 +1,20 @@
 //go:build linux
 
-// Command bench compares Holdfast with Redis on the local machine. It runs the same load against
-// each system in turn: a redis-server master with two replicas, at several durability settings, and
-// a three-node Holdfast cluster. It prints a Markdown table of throughput, latency and server CPU
-// time, which docs/performance.md explains.
+// Command bench compares Holdfast with Redis on the local machine, and with every other version of
+// redis-server or valkey-server on the PATH.
 //
-//	go run ./integration/bench -rounds 9
+// Each section of docs/performance.md has a subcommand that measures it and prints its tables:
+// throughput, latency, memory, connections, failover, partition, expiry and churn. Several can be
+// joined with commas, and "all" stands for all but churn. With -save, the results replace those in
+// docs/benchmarks, and the tables and charts of the documentation are regenerated:
+//
+//	go run ./integration/bench memory,expiry -binary bin/holdfast
+//	go run ./integration/bench all -save
+//
+// Without a subcommand, bench runs the chosen commands against each of the chosen systems in turn,
+// and prints a Markdown table of throughput, latency and server CPU time:
+//
+//	go run ./integration/bench -commands SET,PUBLISH -systems redis-everysec,holdfast -rounds 9
 //
 // The -against flag compares the current code with an earlier commit, using paired runs:
 //
@@ -15,15 +24,6 @@
 // latencies:
 //
 //	go run ./integration/bench leases
-//
-// The memory subcommand compares the memory usage of strings, hashes, sets and sorted sets:
-//
-//	go run ./integration/bench memory
-//	go run ./integration/bench memory -sessions 1000000
-//
-// The publish subcommand measures Pub/Sub throughput on a single channel:
-//
-//	go run ./integration/bench publish
 //
 // The scripts subcommand compares two ways of releasing a lock, a Lua script and a plain DEL:
 //
@@ -63,6 +63,8 @@ type options struct {
 	profile  string
 
 	subscribers int // number of subscribers in the PUBLISH benchmark
+	// only limits some of the systems to the listed commands.
+	only map[string][]string
 }
 
 func main() {
@@ -87,20 +89,20 @@ func execute(args []string, out io.Writer, progress *os.File) error {
 			return err
 		}
 		return runLeases(opts, out, progress)
-	case len(args) > 0 && args[0] == "publish":
-		opts, err := parsePublish(args[1:], progress)
-		if err != nil {
-			return err
-		}
-		return runPublish(opts, out, progress)
 	case len(args) > 0 && args[0] == "scripts":
 		opts, err := parseScripts(args[1:], progress)
 		if err != nil {
 			return err
 		}
 		return runScripts(opts, out, progress)
-	case len(args) > 0 && args[0] == "memory":
-		return runMemory(args[1:], out, progress)
+	case len(args) == 2 && args[0] == sandboxed:
+		return runTrial(args[1], out, progress)
+	case len(args) > 0 && !strings.HasPrefix(args[0], "-"):
+		chosen, opts, err := parseSections(args, progress)
+		if err != nil {
+			return err
+		}
+		return runSections(chosen, opts, out)
 	}
 	opts, err := parseOptions(args, progress)
 	if err != nil {
@@ -119,6 +121,7 @@ func parseOptions(args []string, usage io.Writer) (options, error) {
 	connections := flags.Int("connections", 50, "number of client connections")
 	flags.IntVar(&o.size, "size", 512, "value size in bytes")
 	flags.IntVar(&o.keys, "keys", 100_000, "number of distinct keys")
+	flags.IntVar(&o.subscribers, "subscribers", defaultSubscribers, "number of subscribers to the channel of PUBLISH")
 	flags.StringVar(&o.host, "host", "127.0.0.1", "loopback address to send the load to; use ::1 for IPv6")
 	commands := flags.String("commands", "", "comma-separated commands to measure (default "+strings.Join(opNames(), ",")+", or SET,GET with -against)")
 	pipelines := flags.String("pipelines", "1,16", "comma-separated pipeline depths")
@@ -232,30 +235,46 @@ func retryOnce(progress io.Writer, what string, measure func() ([]result, error)
 
 // measureSystem starts a system, populates it, and measures every cell that it supports.
 func measureSystem(name string, opts options, progress io.Writer) ([]result, error) {
-	host := newHost(progress)
-	defer host.close()
+	if ops, limited := opts.only[name]; limited {
+		opts.cells = slices.DeleteFunc(slices.Clone(opts.cells), func(c cell) bool { return !slices.Contains(ops, c.op) })
+	}
 	var results []result
-	err := host.guard(func() error {
+	err := withHost(progress, func(host *host) error {
 		sys := start(host, name, opts)
 		if err := fill(sys, opts); err != nil {
 			return fmt.Errorf("fill: %w", err)
-		}
-		for range opts.subscribers {
-			subscribe(host, sys.addr)
 		}
 		for _, c := range opts.cells {
 			o, supported := sys.op(c)
 			if !supported {
 				continue
 			}
-			r, err := measure(sys, o, c, opts)
+			r, err := measureCell(sys, o, c, opts, progress)
 			if err != nil {
 				return fmt.Errorf("%+v: %w", c, err)
 			}
-			fmt.Fprintf(progress, "%-24s %-7s connections %-3d pipeline %-3d %9.0f/s\n", name, c.op, c.connections, c.pipeline, r.perSecond)
+			fmt.Fprintf(progress, "%-24s %-10s connections %-3d pipeline %-3d %9.0f/s\n", name, c.op, c.connections, c.pipeline, r.perSecond)
 			results = append(results, r)
 		}
 		return nil
 	})
 	return results, err
+}
+
+// measureCell measures one cell, with subscribers if the command needs them. It records a problem
+// in the result if the system has dropped its subscribers or its standby.
+func measureCell(sys system, o op, c cell, opts options, progress io.Writer) (r result, err error) {
+	err = withHost(progress, func(h *host) error {
+		if c.op == publish {
+			sys.check = subscribe(h, sys.addr, opts.subscribers)
+		}
+		if r, err = measure(sys, o, c, opts); err != nil || sys.check == nil {
+			return err
+		}
+		if r.problem = sys.check(); r.problem != nil {
+			h.Logf("warning: %s, %s: %v", sys.name, c.op, r.problem)
+		}
+		return nil
+	})
+	return r, err
 }

@@ -20,9 +20,11 @@ type result struct {
 	perSecond float64       // commands per second
 	p50, p99  time.Duration // latency from sending a pipeline to its last reply
 	cpu       float64       // CPU seconds per 100,000 commands, summed over all server processes
+	masterCPU float64       // like cpu, for the master alone
+	problem   error         // why the measurement is not comparable, if it is not
 }
 
-// fill writes every key once so that reads never miss.
+// fill writes every key once so that reads never miss, and adds every key to the large collections.
 func fill(sys system, opts options) error {
 	client, err := testkit.Dial(sys.addr, 30*time.Second)
 	if err != nil {
@@ -30,30 +32,51 @@ func fill(sys system, opts options) error {
 	}
 	defer client.Close()
 	// Load the script only if it is needed, because older releases do not support scripts.
-	if slices.ContainsFunc(opts.cells, func(c cell) bool { return c.op == "EVALSHA" }) {
+	if opts.measures("EVALSHA") {
 		if _, err := client.Do("SCRIPT", "LOAD", release); err != nil {
 			return err
 		}
 	}
 	const batchSize = 1000
 	value := strings.Repeat("v", opts.size)
-	hashes := slices.ContainsFunc(opts.cells, func(c cell) bool { return strings.HasPrefix(c.op, "H") })
+	hashes := opts.measures("HSET") || opts.measures("HGETALL")
 	for first := 0; first < opts.keys; first += batchSize {
 		var batch [][]string
+		zadd, sadd := []string{"ZADD", largeSortedSet}, []string{"SADD", largeSet}
 		for i := first; i < min(first+batchSize, opts.keys); i++ {
 			batch = append(batch, []string{"SET", keyName(i), value})
 			if hashes {
-				batch = append(batch, hashCommand(keyName(i), value))
+				batch = append(batch, hashCommand("hash:"+keyName(i), value))
 			}
+			zadd, sadd = append(zadd, randomScore(), keyName(i)), append(sadd, keyName(i))
 		}
-		replies, err := client.Pipeline(batch...)
-		if err != nil {
+		if opts.measures("ZADD") {
+			batch = append(batch, zadd)
+		}
+		if opts.measures(saddLarge) {
+			batch = append(batch, sadd)
+		}
+		if err := send(client, batch); err != nil {
 			return err
 		}
-		for _, r := range replies {
-			if err := r.Err(); err != nil {
-				return err
-			}
+	}
+	return nil
+}
+
+// measures reports whether any cell has the named command.
+func (o options) measures(op string) bool {
+	return slices.ContainsFunc(o.cells, func(c cell) bool { return c.op == op })
+}
+
+// send executes a pipeline, and returns an error if any of its commands fails.
+func send(client *testkit.Client, batch [][]string) error {
+	replies, err := client.Pipeline(batch...)
+	if err != nil {
+		return err
+	}
+	for _, r := range replies {
+		if err := r.Err(); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -61,7 +84,7 @@ func fill(sys system, opts options) error {
 
 // hashCommand returns an HSET command that stores a session as a hash.
 func hashCommand(key, value string) []string {
-	cmd := []string{"HSET", "hash:" + key}
+	cmd := []string{"HSET", key}
 	for f := range hashFields {
 		cmd = append(cmd, "field"+strconv.Itoa(f), value[:len(value)/hashFields])
 	}
@@ -101,7 +124,7 @@ func (l *load) sample(sys system, c cell, opts options) (result, error) {
 	if err := l.run(opts.warmup, false); err != nil {
 		return result{}, err
 	}
-	before, err := cpuSeconds(sys.pids)
+	before, masterBefore, err := sys.cpuSeconds()
 	if err != nil {
 		return result{}, err
 	}
@@ -112,7 +135,7 @@ func (l *load) sample(sys system, c cell, opts options) (result, error) {
 		return result{}, err
 	}
 	took := (testkit.Now() - start).Seconds()
-	after, err := cpuSeconds(sys.pids)
+	after, masterAfter, err := sys.cpuSeconds()
 	if err != nil {
 		return result{}, err
 	}
@@ -126,18 +149,21 @@ func (l *load) sample(sys system, c cell, opts options) (result, error) {
 		p50:       time.Duration(l.hist.ValueAtQuantile(50)) * time.Microsecond,
 		p99:       time.Duration(l.hist.ValueAtQuantile(99)) * time.Microsecond,
 		cpu:       (after - before) / float64(l.done) * unit,
+		masterCPU: (masterAfter - masterBefore) / float64(l.done) * unit,
 	}, nil
 }
 
-// cpuSeconds returns the total CPU time used so far by the given processes.
-func cpuSeconds(pids []int) (float64, error) {
-	var sum float64
-	for _, pid := range pids {
+// cpuSeconds returns the CPU time used so far by all of the system's processes and by its master.
+func (sys system) cpuSeconds() (all, master float64, err error) {
+	for _, pid := range sys.pids {
 		t, err := testkit.CPUSeconds(pid)
 		if err != nil {
-			return 0, err
+			return 0, 0, err
 		}
-		sum += t
+		all += t
+		if pid == sys.master {
+			master = t
+		}
 	}
-	return sum, nil
+	return all, master, nil
 }

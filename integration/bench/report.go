@@ -11,6 +11,9 @@ import (
 	"time"
 )
 
+// microsPerCommand converts CPU seconds per 100,000 commands to microseconds per command.
+const microsPerCommand = 10
+
 // cell is one workload in the benchmark matrix.
 type cell struct {
 	op                    string
@@ -38,8 +41,8 @@ func writeReport(out io.Writer, opts options, all []result) error {
 	for _, name := range opts.systems {
 		fmt.Fprintf(&b, "- `%s`: %s\n", name, describe(name))
 	}
-	b.WriteString("\n| command | pipeline | system | commands/s | p50 ms | p99 ms | CPU s per 100,000 | Holdfast speedup |\n")
-	b.WriteString("|---|---:|---|---:|---:|---:|---:|---:|\n")
+	b.WriteString("\n| command | pipeline | system | commands/s | p50 ms | p99 ms | CPU s per 100,000 | Holdfast speedup | master µs per command |\n")
+	b.WriteString("|---|---:|---|---:|---:|---:|---:|---:|---:|\n")
 	for _, c := range opts.cells {
 		ours, measured := median(all, holdfast, c)
 		for _, name := range opts.systems {
@@ -51,8 +54,8 @@ func writeReport(out io.Writer, opts options, all []result) error {
 			if measured && name != holdfast {
 				ratio = fmt.Sprintf("× %.2f", ours.perSecond/r.perSecond)
 			}
-			fmt.Fprintf(&b, "| %s | %d | %s | %.0f | %s | %s | %.2f | %s |\n",
-				c.op, c.pipeline, name, r.perSecond, millis(r.p50), millis(r.p99), r.cpu, ratio)
+			fmt.Fprintf(&b, "| %s | %d | %s | %.0f | %s | %s | %.2f | %s | %.1f |\n",
+				c.op, c.pipeline, name, r.perSecond, millis(r.p50), millis(r.p99), r.cpu, ratio, microsPerCommand*r.masterCPU)
 		}
 	}
 	_, err := io.WriteString(out, b.String())

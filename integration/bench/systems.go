@@ -5,8 +5,10 @@ package main
 import (
 	"math/rand/v2"
 	"net"
+	"os/exec"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
@@ -19,7 +21,8 @@ const (
 	wait        = "redis-always-wait"
 	waitBatch   = "redis-always-wait-batch"
 	holdfast    = "holdfast"
-	leased      = "holdfast-lease" // the lease and TLS systems run only if listed in -systems
+	leased      = "holdfast-lease" // this and the following systems run only if listed in -systems
+	withStandby = "holdfast-standby"
 	redisTLS    = "redis-tls"
 	holdfastTLS = "holdfast-tls"
 	baseline    = "holdfast-before" // only with -against
@@ -29,16 +32,23 @@ const (
 const replicas = 2
 
 // systemNames returns the systems that are measured by default.
-func systemNames() []string { return []string{everysec, always, wait, waitBatch, holdfast} }
+func systemNames() []string {
+	return slices.Concat([]string{everysec}, otherNames(), []string{always, wait, waitBatch, holdfast})
+}
 
 // knownSystems returns all systems that -systems accepts.
-func knownSystems() []string { return append(systemNames(), leased, redisTLS, holdfastTLS) }
+func knownSystems() []string {
+	return append(systemNames(), leased, withStandby, redisTLS, holdfastTLS)
+}
 
 // describe returns a one-line description of the named system.
 func describe(name string) string {
+	if name == everysec || slices.Contains(otherNames(), name) {
+		return redisOf(name).String() + ", 1 master + 2 replicas, appendfsync everysec"
+	}
 	switch name {
-	case everysec:
-		return "1 master + 2 replicas, appendfsync everysec"
+	case withStandby:
+		return "3 nodes, with a single-node standby cluster attached"
 	case always:
 		return "1 master + 2 replicas, appendfsync always"
 	case wait:
@@ -65,6 +75,10 @@ type system struct {
 	pids []int  // all server processes
 	ops  []op
 
+	master int // process ID of the master
+	// check, if not nil, returns an error if the system has shed work that it should be doing.
+	check func() error
+
 	tls *tlsEndpoint // if not nil, the load is sent here instead of to addr
 }
 
@@ -76,6 +90,8 @@ type op struct {
 	perBatch   func(b []byte) []byte                    // appended after each pipeline, if not nil
 	// minPipeline is the smallest pipeline depth at which the command is measured.
 	minPipeline int
+	// newKeys makes every command use a key that was not used before, and an empty value.
+	newKeys bool
 }
 
 // op returns the command for cell c and reports whether the system supports that cell.
@@ -89,7 +105,7 @@ func (sys *system) op(c cell) (o op, supported bool) {
 
 // writeOps returns the write commands to measure. A session is either a string or a hash of
 // hashFields fields with the same total size. One sorted set indexes all sessions by expire time,
-// and each user has a set of sessions.
+// and each user has a set of sessions. saddLarge adds new members to a single set.
 func writeOps() []op {
 	return []op{
 		{name: "SET", build: buildSet},
@@ -97,12 +113,29 @@ func writeOps() []op {
 			return testkit.AppendCommand(b, "HSET", "hash:"+key, "field0", value[:len(value)/hashFields])
 		}},
 		{name: "ZADD", build: func(b []byte, key, _ string) []byte {
-			return testkit.AppendCommand(b, "ZADD", "ends", strconv.Itoa(1_700_000_000_000+rand.IntN(1_800_000)), key) //nolint:gosec // not security-sensitive
+			return testkit.AppendCommand(b, "ZADD", largeSortedSet, randomScore(), key)
 		}},
 		{name: "SADD", build: func(b []byte, key, _ string) []byte {
 			return testkit.AppendCommand(b, "SADD", "user:"+key[:len(key)-1], key)
 		}},
+		{name: saddLarge, newKeys: true, build: func(b []byte, key, _ string) []byte {
+			return testkit.AppendCommand(b, "SADD", largeSet, key)
+		}},
 	}
+}
+
+// saddLarge is the name of the workload that adds members to largeSet.
+const saddLarge = "SADD-large"
+
+// Keys of the collections that have a member for every session.
+const (
+	largeSortedSet = "ends"
+	largeSet       = "live"
+)
+
+// randomScore returns an expire time in a range of half an hour.
+func randomScore() string {
+	return strconv.Itoa(1_700_000_000_000 + rand.IntN(1_800_000)) //nolint:gosec // not security-sensitive
 }
 
 func readOps() []op {
@@ -116,7 +149,9 @@ func readOps() []op {
 const hashFields = 6
 
 // opNames returns the command names in report order.
-func opNames() []string { return []string{"SET", "GET", "HSET", "HGETALL", "ZADD", "SADD"} }
+func opNames() []string {
+	return []string{"SET", "GET", "HSET", "HGETALL", "ZADD", "SADD", saddLarge, publish}
+}
 
 func buildSet(b []byte, key, value string) []byte {
 	return testkit.AppendCommand(b, "SET", key, value)
@@ -129,11 +164,14 @@ func appendWait(b []byte) []byte { return testkit.AppendCommand(b, "WAIT", "1", 
 // start starts the named system, which runs until h is closed.
 func start(h *host, name string, opts options) system {
 	writes := writeOps()
-	all := append(writeOps(), readOps()...)
-	more := append(releaseOps(), op{name: "PUBLISH", build: buildPublish}) // used only by subcommands
+	all := slices.Concat(writeOps(), readOps(), releaseOps(), []op{{name: publish, build: buildPublish}})
 	switch name {
 	case holdfast:
-		return startHoldfast(h, opts, name, append(all, more...))
+		return startHoldfast(h, opts, name, all)
+	case withStandby:
+		sys := startHoldfast(h, opts, name, all)
+		sys.check = attachStandby(h, opts, sys.addr)
+		return sys
 	case leased:
 		opts.args = append(slices.Clone(opts.args), "--read-mode", "lease")
 		return startHoldfast(h, opts, name, all)
@@ -152,10 +190,10 @@ func start(h *host, name string, opts options) system {
 			writes[i].perBatch, writes[i].minPipeline = appendWait, 2
 		}
 		return startRedis(h, opts, name, "always", writes)
-	case everysec:
-		return startRedis(h, opts, name, "everysec", append(all, more...))
-	default:
+	case always:
 		return startRedis(h, opts, name, "always", all)
+	default:
+		return startRedis(h, opts, name, "everysec", all)
 	}
 }
 
@@ -178,8 +216,8 @@ func startTLS(h *host, opts options, name string, ops []op) system {
 
 func startRedis(h *host, opts options, name, fsync string, ops []op) system {
 	directives := []string{"--bind", "127.0.0.1 -::1", "--appendonly", "yes", "--appendfsync", fsync}
-	master := testkit.StartRedis(h, append(slices.Clone(directives), opts.master...)...)
-	sys := system{name: name, addr: net.JoinHostPort(opts.host, strconv.Itoa(master.Port)), pids: []int{master.Pid()}, ops: ops}
+	master := testkit.StartRedisBinary(h, redisOf(name).Path, append(slices.Clone(directives), opts.master...)...)
+	sys := system{name: name, addr: net.JoinHostPort(opts.host, strconv.Itoa(master.Port)), pids: []int{master.Pid()}, master: master.Pid(), ops: ops}
 	for range replicas {
 		sys.pids = append(sys.pids, testkit.StartReplica(h, master, directives...).Pid())
 	}
@@ -207,9 +245,40 @@ func startNodes(h *host, opts options, name string, ops []op, nodeArgs func(i in
 		n.Start()
 	}
 	master = cluster.WaitHealthy(time.Minute)
-	sys = system{name: name, addr: cluster.Nodes[master].Addr(), ops: ops}
+	sys = system{name: name, addr: cluster.Nodes[master].Addr(), master: cluster.Nodes[master].Pid(), ops: ops}
 	for _, n := range cluster.Nodes {
 		sys.pids = append(sys.pids, n.Pid())
 	}
 	return sys, master
+}
+
+// attachStandby starts a standby of the cluster whose master is at addr. The standby has only one
+// node, because it takes CPU time from the primary that it would not take in another data center.
+// attachStandby returns a function that reports whether the standby is still following.
+func attachStandby(h *host, opts options, addr string) (check func() error) {
+	standby := testkit.StartCluster(h, testkit.ClusterOptions{Size: 1, Path: opts.path}).Nodes[0]
+	cmd := exec.CommandContext(h.Context(), opts.binary(h), "standby", "start", "--from", addr, "--server", standby.Addr()) //nolint:gosec // the path comes from a flag
+	if out, err := cmd.CombinedOutput(); err != nil {
+		h.Fatalf("holdfast standby start: %v: %s", err, out)
+	}
+	master := testkit.MustDial(h, addr)
+	check = func() error {
+		state := info(h, master, "replication")["holdfast_replica0"]
+		return testkit.Check(strings.Contains(state, "state=online"), "the standby fell behind and was disconnected")
+	}
+	testkit.Eventually(h, time.Minute, "the standby follows", check)
+	return check
+}
+
+// binary returns the path of the Holdfast binary to measure, building it if necessary.
+func (o options) binary(h *host) string {
+	if o.path == "" {
+		return testkit.Binary(h)
+	}
+	return o.path
+}
+
+// info returns the fields of an INFO section.
+func info(h *host, c *testkit.Client, section string) map[string]string {
+	return testkit.ParseInfo(string(c.MustDo(h, "INFO", section).Text))
 }

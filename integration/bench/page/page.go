@@ -1,0 +1,177 @@
+// Package page generates the benchmark tables and charts of the documentation from the results in
+// docs/benchmarks, which has one JSON file for each section. It measures nothing.
+//
+// A document receives a table between the lines "<!-- bench: NAME -->" and "<!-- end of bench -->".
+// Charts are written to docs/images.
+package page
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// resultsDir is the directory of the saved results, relative to the repository root.
+const resultsDir = "docs/benchmarks"
+
+// Run describes how a section was measured.
+type Run struct {
+	Date     string  `json:"date"`
+	Machine  string  `json:"machine"`
+	Baseline string  `json:"baseline"`          // the system to which ratios refer
+	Scale    float64 `json:"scale"`             // below 1 for a trial run with reduced sizes
+	Seconds  float64 `json:"seconds,omitempty"` // duration of each measurement
+	Rounds   int     `json:"rounds,omitempty"`
+}
+
+// String returns a one-line description of the run.
+func (r Run) String() string {
+	text := fmt.Sprintf("Measured on %s on %s", r.Date, r.Machine)
+	switch {
+	case r.Rounds > 0 && r.Seconds > 0:
+		text += fmt.Sprintf(", %d × %g s", r.Rounds, r.Seconds)
+	case r.Rounds > 0:
+		text += fmt.Sprintf(", %d runs", r.Rounds)
+	case r.Seconds > 0:
+		text += fmt.Sprintf(", duration %g s", r.Seconds)
+	}
+	if r.Scale < 1 {
+		return "PROVISIONAL: reduced sizes. " + text + "."
+	}
+	return text + "."
+}
+
+// output is the generated content.
+type output struct {
+	tables map[string]string // Markdown, by block name
+	charts map[string]chart  // by file name, without the extension
+}
+
+// generate returns the content of the sections that r has.
+func (r Results) generate() output {
+	o := output{map[string]string{}, map[string]chart{}}
+	for name, add := range map[string]func(output, Run){
+		"throughput": r.throughput, "latency": r.latency, "memory": r.memory, "connections": r.connections,
+		"failover": r.failover, "partition": r.partition, "expiry": r.expiry, "churn": r.churn,
+	} {
+		if run, ok := r.Runs[name]; ok {
+			add(o, run)
+		}
+	}
+	return o
+}
+
+// Tables returns the Markdown tables of the sections that r has.
+func (r Results) Tables() string {
+	var b strings.Builder
+	tables := r.generate().tables
+	for _, name := range slices.Sorted(maps.Keys(tables)) {
+		fmt.Fprintf(&b, "\n## %s\n\n%s", name, tables[name])
+	}
+	return b.String()
+}
+
+// Save replaces the saved results of a section in the repository at root, and regenerates the
+// documentation.
+func Save(root, section string, r Results) error {
+	text, err := json.MarshalIndent(r, "", " ")
+	if err != nil {
+		return err
+	}
+	// Put each innermost object on one line, so that a row of results is a line of the file.
+	text = regexp.MustCompile(`\{[^{}]*\}`).ReplaceAllFunc(text, func(row []byte) []byte { return bytes.Join(bytes.Fields(row), []byte(" ")) })
+	if err := replaceFile(filepath.Join(root, resultsDir, section+".json"), append(text, '\n')); err != nil {
+		return err
+	}
+	return Update(root)
+}
+
+// Update regenerates the documentation in the repository at root from the saved results.
+func Update(root string) error {
+	files, err := Stale(root)
+	if err != nil {
+		return err
+	}
+	for name, text := range files {
+		if err := replaceFile(filepath.Join(root, name), []byte(text)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// replaceFile writes a file atomically, because sections may be measured by concurrent processes.
+func replaceFile(path string, text []byte) error {
+	unfinished := fmt.Sprintf("%s.%d", path, os.Getpid())
+	if err := os.WriteFile(unfinished, text, 0o644); err != nil { //nolint:gosec // documentation is public
+		return err
+	}
+	return os.Rename(unfinished, path)
+}
+
+// Stale returns the documents and charts in the repository at root that disagree with the saved
+// results. It maps their paths, relative to root, to the contents that they should have.
+func Stale(root string) (map[string]string, error) {
+	r, err := load(root)
+	if err != nil {
+		return nil, err
+	}
+	o := r.generate()
+	o.tables["summary"] = r.summary()
+	files := map[string]string{}
+	for name, c := range o.charts {
+		files["docs/images/"+name+".svg"] = c.svg()
+	}
+	for _, name := range []string{"README.md", "docs/performance.md", "docs/choosing.md"} {
+		text, err := os.ReadFile(filepath.Join(root, name)) //nolint:gosec // a file of the repository
+		if err != nil {
+			return nil, err
+		}
+		if files[name], err = fillBlocks(string(text), o.tables); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	maps.DeleteFunc(files, func(name, want string) bool {
+		got, err := os.ReadFile(filepath.Join(root, name)) //nolint:gosec // a file of the repository
+		return err == nil && string(got) == want
+	})
+	return files, nil
+}
+
+// load merges the saved results of all sections.
+func load(root string) (r Results, err error) {
+	paths, err := filepath.Glob(filepath.Join(root, resultsDir, "*.json"))
+	if err != nil {
+		return r, err
+	}
+	for _, path := range paths {
+		text, err := os.ReadFile(path) //nolint:gosec // a file of the repository
+		if err != nil {
+			return r, err
+		}
+		if err := json.Unmarshal(text, &r); err != nil {
+			return r, fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	return r, nil
+}
+
+var block = regexp.MustCompile(`(?s)(<!-- bench: (\S+) -->\n).*?(<!-- end of bench -->)`)
+
+// fillBlocks replaces the contents of each generated block in a document.
+func fillBlocks(document string, tables map[string]string) (filled string, err error) {
+	filled = block.ReplaceAllStringFunc(document, func(old string) string {
+		m := block.FindStringSubmatch(old)
+		if tables[m[2]] == "" {
+			err = fmt.Errorf("%s has no results for the table %q", resultsDir, m[2])
+		}
+		return m[1] + "\n" + tables[m[2]] + "\n" + m[3]
+	})
+	return filled, err
+}
