@@ -99,6 +99,7 @@ test: deps ## install test dependencies and run all tests
 	$(MAKE) --no-print-directory race
 	$(GO) test -short $(PLAIN)
 	$(GO) test -short -run 'NewAddress|AnyStep|BigEntries' ./internal/consensus/cluster # skipped under -race: they hit a race in raft, start processes, or copy a lot of data
+	$(GO) test -short -pgo=off -tags poison -run Model ./store # freed slab memory is overwritten
 	$(GO) test -tags level2 -run Level ./raftfsm # raising the apply level needs a second level
 	$(GO) test -count=1 -run Redis ./internal/redis/lua ./internal/redis/acl # compare random scripts and rules against redis-server
 	$(MAKE) --no-print-directory portable

@@ -131,11 +131,11 @@ func (a *audit) do(t *testing.T, args ...string) resp.Value {
 }
 
 // load creates the fixtures for each type: a small value, one with huge elements, one with a single
-// huge element, and one with many elements. Each key name is prefixed with the name of a command
-// group.
+// huge element, one with many elements, and the largest one that reads must copy. Each key name is
+// prefixed with the name of a command group.
 func (a *audit) load(t *testing.T) {
 	t.Helper()
-	huge := a.generator.HugeString()
+	huge, copied := a.generator.HugeString(), strings.Repeat("1", store.MaxCopied-20)
 	for group, add := range map[string][]string{
 		"list": {"RPUSH", "%d"}, "set": {"SADD", "%d"}, "hash": {"HSET", "%d", "%d"},
 		"sorted-set": {"ZADD", "1", "%d"}, "geo": {"GEOADD", "1.%d", "1.%d", "%d"}, "hyperloglog": {"PFADD", "%d"},
@@ -147,12 +147,13 @@ func (a *audit) load(t *testing.T) {
 		fill(":small", numbered(3, add[1:]...))
 		fill(":many", numbered(auditElements, add[1:]...))
 		fill(":one", hugeElement(""))
+		fill(":copied", append(numbered(1, add[1:len(add)-1]...), copied))
 		fill(":huge", slices.Concat(hugeElement(""), numbered(100, add[1:]...)[len(add)-1:], hugeElement("x"), hugeElement("y")))
 	}
 	a.do(t, "HSET", "hash:huge", huge, "1", "1", "1."+strings.Repeat("1", auditHuge()))
 	a.do(t, "COPY", "hash:many", "hash:expiring")
 	a.do(t, append([]string{"HEXPIRE", "hash:expiring", "1000", "FIELDS", "1000"}, numbered(1000, "%d")...)...)
-	a.do(t, "MSET", "string:small", "1", "string:huge", huge, "string:digits", "1."+strings.Repeat("1", auditHuge()), huge, "1")
+	a.do(t, "MSET", "string:small", "1", "string:huge", huge, "string:copied", copied, "string:digits", "1."+strings.Repeat("1", auditHuge()), huge, "1")
 	users := command.ShareUsers(command.UsersAddMissing, nil)
 	a.dispatch(a.table.ByName(users[0]), 0, byteArgs(users))
 	a.do(t, "SCRIPT", "LOAD", auditScript)

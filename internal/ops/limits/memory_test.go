@@ -30,3 +30,34 @@ func TestRestoredDataIsCountedOnce(t *testing.T) {
 		t.Errorf("memory is low with %d of %d bytes in use", state.Used(), limit)
 	}
 }
+
+// Slabs count toward the limit until compaction has released them, even if their keys are gone.
+func TestSlabsCountUntilReclaimed(t *testing.T) {
+	const keys, limit = 32_000, 128 << 20
+	c := config.Default()
+	c.MemoryLimit = limit
+	state := store.New(1)
+	defer state.Close()
+	m := NewMemory(slog.New(slog.DiscardHandler), config.NewSettings(c), state, false, nil)
+	value := make([]byte, 4000)
+	expect := func(when string, low bool, change func(tx *store.Tx, i int)) {
+		t.Helper()
+		for i := range keys {
+			state.Update(1, 1, func(tx *store.Tx) { change(tx, i) })
+		}
+		runtime.GC()
+		if m.measure(); state.AboveCeiling() != low {
+			t.Fatalf("%s: memory is low: %t, with %d of %d bytes in use", when, !low, m.Used(), limit)
+		}
+	}
+	expect("after writing", true, func(tx *store.Tx, i int) { tx.SetString(fmt.Append(nil, i), value, 0) })
+	expect("after deleting", true, func(tx *store.Tx, i int) {
+		if i%8 != 0 {
+			tx.Delete(fmt.Append(nil, i))
+		}
+	})
+	for range 10 {
+		m.reclaim()
+	}
+	expect("after compaction", false, func(*store.Tx, int) {})
+}

@@ -40,3 +40,27 @@ func TestUsageExcludesGarbage(t *testing.T) {
 		t.Errorf("got %+v after %+v", with, before)
 	}
 }
+
+// Slabs use up the runtime's share of the limit, and give a small heap more headroom.
+func TestPaceAccountsForSlabs(t *testing.T) {
+	const mib = 1 << 20
+	defer debug.SetGCPercent(debug.SetGCPercent(100))
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	var p memlimit.Pacer
+	for _, c := range []struct {
+		live, slabs, limit int64
+		percent            int
+		runtimeLimit       int64
+	}{
+		{10 * mib, 0, 1000 * mib, 100, 900 * mib},
+		{10 * mib, 600 * mib, 1000 * mib, 300, 300 * mib},
+		{128 * mib, 950 * mib, 1000 * mib, 50, 100 * mib},
+		{1000 * mib, 600 * mib, 0, 32, math.MaxInt64},
+	} {
+		p.Pace(c.live, c.slabs, c.limit)
+		percent := debug.SetGCPercent(c.percent)
+		if limit := debug.SetMemoryLimit(-1); percent != c.percent || limit != c.runtimeLimit {
+			t.Errorf("%+v: GOGC is %d and GOMEMLIMIT is %d", c, percent, limit)
+		}
+	}
+}
