@@ -78,6 +78,9 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	}
 	h, built, err := f.load(r)
 	if err = errors.Join(err, r.Close()); err != nil {
+		if built != nil {
+			built.Close()
+		}
 		err = fmt.Errorf("restoring snapshot: %w", err)
 		if errors.Is(err, ErrNewerSnapshot) || f.cfg.Store.Unloaded() {
 			return f.halt(err) // otherwise Raft would continue with the old state
@@ -106,7 +109,8 @@ type reopener interface {
 	Reopen() (io.ReadCloser, error)
 }
 
-// load builds a store from a snapshot and calls Config.Restoring once the snapshot is verified.
+// load builds a store from a snapshot and calls Config.Restoring once the snapshot is verified. On
+// error, it may return a partial store, which the caller must close.
 func (f *FSM) load(r io.ReadCloser) (snapshotHeader, *store.Store, error) {
 	source := r
 	if w, ok := r.(raft.ReadCloserWrapper); ok {
@@ -116,7 +120,7 @@ func (f *FSM) load(r io.ReadCloser) (snapshotHeader, *store.Store, error) {
 	twoPasses = twoPasses && f.cfg.Store.Used() > 0
 	h, built, err := f.rebuild(r, twoPasses)
 	if err != nil {
-		return h, nil, err
+		return h, built, err
 	}
 	if f.cfg.Restoring != nil {
 		f.cfg.Restoring()
@@ -219,9 +223,6 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (snapshotHeader, *store.Stor
 			return nil
 		},
 	})
-	if err != nil && built != nil {
-		built.Close()
-	}
 	return head, built, err
 }
 

@@ -226,9 +226,6 @@ func (r *infoReport) memory() {
 	r.line("used_memory_startup", 0)
 	r.line("used_memory_dataset", f.data)
 	r.line("used_memory_dataset_perc", fmt.Sprintf("%.2f%%", percent(f.data, f.used)))
-	r.line("allocator_allocated", f.allocator.Allocated)
-	r.line("allocator_active", f.allocator.Active)
-	r.line("allocator_resident", f.allocator.Resident)
 	r.line("total_system_memory", systemMemory())
 	r.line("total_system_memory_human", humanBytes(systemMemory()))
 	r.line("used_memory_scripts_eval", f.scripts)
@@ -243,10 +240,7 @@ func (r *infoReport) memory() {
 	r.line("maxmemory_policy", f.limits.Policy)
 	r.line("memory_limit", f.limits.Limit)
 	r.line("memory_limit_human", humanBytes(f.limits.Limit))
-	r.excess("allocator_frag", f.allocatorFrag())
-	r.excess("allocator_rss", f.allocatorRSS())
-	r.excess("rss_overhead", f.rssOverhead())
-	r.excess("mem_fragmentation", f.fragmentation())
+	r.fragmentation(&f)
 	r.line("mem_not_counted_for_evict", f.overhead())
 	r.line("mem_replication_backlog", 0)
 	r.line("mem_total_replication_buffers", 0)
@@ -259,9 +253,18 @@ func (r *infoReport) memory() {
 	r.line("lazyfree_pending_objects", 0)
 }
 
-func (r *infoReport) excess(name string, e excess) {
-	r.line(name+"_ratio", fmt.Sprintf("%.2f", e.ratio()))
-	r.line(name+"_bytes", e.bytes())
+func (r *infoReport) fragmentation(f *footprint) {
+	r.line("allocator_allocated", f.allocator.Allocated)
+	r.line("allocator_active", f.allocator.Active)
+	r.line("allocator_resident", f.allocator.Resident)
+	both := func(name string, e excess) {
+		r.line(name+"_ratio", fmt.Sprintf("%.2f", e.ratio()))
+		r.line(name+"_bytes", e.bytes())
+	}
+	both("allocator_frag", f.allocatorFrag())
+	both("allocator_rss", f.allocatorRSS())
+	both("rss_overhead", f.rssOverhead())
+	both("mem_fragmentation", f.fragmentation())
 }
 
 // residentBytes returns the resident set size of the process, or 0 if it is unknown.

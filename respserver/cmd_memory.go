@@ -81,9 +81,11 @@ func (e excess) bytes() int64   { return e.whole - e.used }
 // These methods break down the difference between resident and used memory as Redis does
 // (redis.io/commands/info).
 func (f *footprint) fragmentation() excess { return excess{f.resident, f.used} }
+
 func (f *footprint) allocatorFrag() excess { return excess{f.allocator.Active, f.allocator.Allocated} }
-func (f *footprint) allocatorRSS() excess  { return excess{f.allocator.Resident, f.allocator.Active} }
-func (f *footprint) rssOverhead() excess   { return excess{f.resident, f.allocator.Resident} }
+
+func (f *footprint) allocatorRSS() excess { return excess{f.allocator.Resident, f.allocator.Active} }
+func (f *footprint) rssOverhead() excess  { return excess{f.resident, f.allocator.Resident} }
 
 // memoryStats implements MEMORY STATS. Fields that describe the allocator in Redis describe the
 // slabs and the Go heap here.

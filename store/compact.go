@@ -11,7 +11,7 @@ const (
 	// of its slabs. The share bounds the cost per byte freed, because compaction visits every key.
 	minReclaimed   = 256 << 10
 	reclaimedShare = 32
-	// compactStep is the number of keys that one call to Compact visits, which takes about 100 µs.
+	// compactStep is the number of buckets that one call to Compact visits, which takes about 100 µs.
 	compactStep = 256
 	// maxSlabData is the most data that a node accepts for its slabs. It leaves a quarter of an
 	// arena's capacity for rounding and fragmentation.
@@ -64,7 +64,7 @@ type compaction struct {
 func (ks *keyspace) relocate() {
 	c := &ks.compaction
 	var buf [16]entry
-	for visited := 0; visited < compactStep; visited++ {
+	for range compactStep {
 		if ks.len == 0 || c.cursor == cursorEnd {
 			c.running = false
 			return

@@ -117,7 +117,8 @@ func (r *Reader) dropHandles() {
 	r.handles = r.handles[:0]
 }
 
-// size returns the memory usage of the key and its value, and the part of it that is on the Go heap.
+// size returns the memory usage of the key and its value, and the part of it that is on the Go
+// heap.
 func (e entry) size() usage {
 	u := usage{total: entryOverhead + int64(e.keyLen) + int64(e.value.size)}
 	if e.keyLen == longKey {

@@ -10,8 +10,8 @@ import (
 // HeaderSize is the size of the fixed part of a key's slot, in bytes.
 const HeaderSize = headerSize
 
-// CheckInvariants checks that the tables, the TTL index and the checksums are consistent, and that no
-// memory has leaked.
+// CheckInvariants checks that the tables, the TTL index and the checksums are consistent, and that
+// no memory has leaked.
 func (s *Store) CheckInvariants() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

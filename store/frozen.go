@@ -112,8 +112,8 @@ type record struct {
 	version    uint64
 }
 
-// record returns a copy of the entry, which is allocated from b. If withValue is false, the value is
-// included only if it determines whether the key has expired.
+// record returns a copy of the entry, which is allocated from b. If withValue is false, the value
+// is included only if it determines whether the key has expired.
 func (e entry) record(b *buffer, withValue bool) record {
 	rec := record{hash: e.hash, key: e.exportKey(b), expireTime: e.expireTime, version: e.version}
 	if withValue || e.value.hasTTLs() {

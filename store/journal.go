@@ -91,8 +91,8 @@ type overwritten struct {
 	after Content
 }
 
-// journalChange records that an entry is about to get the given state. before is nil for a new entry
-// and after is nil for a removed one.
+// journalChange records that an entry is about to get the given state. before is nil for a new
+// entry and after is nil for a removed one.
 func (tx *Tx) journalChange(e entry, before, after *state) {
 	c := Change{Kind: ChangedKey}
 	if before != nil && after != nil && before.value == after.value {

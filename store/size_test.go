@@ -32,8 +32,8 @@ func TestHeaderSize(t *testing.T) {
 	}
 }
 
-// The accounted size is within 10% of the memory growth for typical session keys and values, with and
-// without TTLs.
+// The accounted size is within 10% of the memory growth for typical session keys and values, with
+// and without TTLs.
 func TestSizeTracksMemoryGrowth(t *testing.T) {
 	testkit.SkipIfRace(t)
 	for _, tt := range []struct{ keys, value int }{{100_000, 10}, {100_000, 100}, {150_000, 100}, {60_000, 512}} {
@@ -57,7 +57,8 @@ func TestSizeTracksMemoryGrowth(t *testing.T) {
 	}
 }
 
-// For collections built one element at a time, the accounted size is within 10% of the memory growth.
+// For collections built one element at a time, the accounted size is within 10% of the memory
+// growth.
 func TestCollectionSizeTracksMemoryGrowth(t *testing.T) {
 	if testing.Short() {
 		t.Skip("performs a million writes")

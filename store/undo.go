@@ -13,8 +13,8 @@ type undo struct {
 	ops               uint64 // operation counter at the last savepoint
 }
 
-// change is one undo record, usually for a single entry. Whatever a change displaced stays allocated
-// until the command completes, so that reverting it never has to copy anything.
+// change is one undo record, usually for a single entry. Whatever a change displaced stays
+// allocated until the command completes, so that reverting it never has to copy anything.
 type change struct {
 	kind  changeKind
 	entry entry // for a flush, only the keys field is set, to the flushed keyspace

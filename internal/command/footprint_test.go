@@ -74,7 +74,8 @@ func TestMemoryOfValues(t *testing.T) {
 	}
 }
 
-// P7: naming the same small value many times does not copy it more often than the work limit allows.
+// P7: naming the same small value many times does not copy it more often than the work limit
+// allows.
 func TestCopiesOfSmallValuesAreLimited(t *testing.T) {
 	const times = 100_000 // 800 MB
 	m, value := newMemory(t, 2), strings.Repeat("x", store.MaxCopied-20)
@@ -83,8 +84,12 @@ func TestCopiesOfSmallValuesAreLimited(t *testing.T) {
 	}
 	n := strconv.Itoa(times)
 	for _, prefix := range [][]string{
-		{"MGET", "string"}, {"BITOP", "AND", "to", "string"}, {"SUNION", "set"}, {"SINTERCARD", n, "set"},
-		{"ZUNION", n, "zset"}, {"ZINTERSTORE", "to", n, "set"},
+		{"MGET", "string"},
+		{"BITOP", "AND", "to", "string"},
+		{"SUNION", "set"},
+		{"SINTERCARD", n, "set"},
+		{"ZUNION", n, "zset"},
+		{"ZINTERSTORE", "to", n, "set"},
 	} {
 		args := byteArgs(append(prefix, slices.Repeat(prefix[len(prefix)-1:], times-1)...))
 		var reply resp.Value

@@ -58,8 +58,8 @@ func percentFor(live, slabs int64) int {
 	return max(minPercent, percent/percentStep*percentStep)
 }
 
-// runtimeLimit returns the part of the limit that remains for the Go runtime. It changes in steps of
-// one percent, because setting GOMEMLIMIT stops the world.
+// runtimeLimit returns the part of the limit that remains for the Go runtime. It changes in steps
+// of one percent, because setting GOMEMLIMIT stops the world.
 func runtimeLimit(slabs, limit int64) int64 {
 	onePercent := limit / wholeInPercent
 	if onePercent == 0 {

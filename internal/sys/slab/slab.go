@@ -152,8 +152,8 @@ func (a *Arena) Bytes(r Ref) []byte {
 // Header returns the start of a slot as a T, which must not contain pointers. The result is valid
 // for as long as that of Bytes. Header panics if the slot is too small or not allocated.
 func Header[T any](a *Arena, r Ref) *T {
-	var header *T
-	return (*T)(unsafe.Pointer(unsafe.SliceData(a.Bytes(r)[:unsafe.Sizeof(*header)]))) //nolint:gosec // the slot is large enough and aligned
+	var header T
+	return (*T)(unsafe.Pointer(unsafe.SliceData(a.Bytes(r)[:unsafe.Sizeof(header)]))) //nolint:gosec // the slot is large enough and aligned
 }
 
 // newSlab returns the index of an empty slab that has been divided into slots of the given class.
