@@ -11,7 +11,8 @@ const (
 	// of its slabs. The share bounds the cost per byte freed, because compaction visits every key.
 	minReclaimed   = 256 << 10
 	reclaimedShare = 32
-	// compactStep is the number of buckets that one call to Compact visits, which takes about 100 µs.
+	// compactStep is the number of buckets that one call to Compact visits, which takes about 100
+	// µs.
 	compactStep = 256
 	// maxSlabData is the most data that a node accepts for its slabs. It leaves a quarter of an
 	// arena's capacity for rounding and fragmentation.

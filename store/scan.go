@@ -175,7 +175,8 @@ func (ks *keyspace) randomIn(sh *shard, rnd uint64) entry {
 // buckets visited, all of which are in one shard.
 func (ks *keyspace) randomExpiring(rnd uint64) (found entry, steps int) {
 	sh := ks.table.randomShard(rnd, ks.expiring, &ks.table.groupExpiring, func(sh *shard) int { return sh.expiring })
-	// Starting at a random bucket, find the first one that has keys with a TTL, and pick one of them.
+	// Starting at a random bucket, find the first one that has keys with a TTL, and pick one of
+	// them.
 	rnd = mix(rnd)
 	for at := int(rnd >> 32); found.header == nil; at++ {
 		seen := uint64(0)

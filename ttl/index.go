@@ -74,7 +74,8 @@ func (x *Index[T]) Disarm(item T) {
 	if hole != x.len {
 		x.settle(hole, x.item(x.len), x.deadline(x.len))
 	}
-	// Keep one spare page, so that a length near a page boundary does not cause repeated allocation.
+	// Keep one spare page, so that a length near a page boundary does not cause repeated
+	// allocation.
 	if last := len(x.pages) - 1; x.len <= (last-1)*pageLen {
 		x.pages[last] = nil
 		x.pages = x.pages[:last]

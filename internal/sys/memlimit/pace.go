@@ -25,8 +25,8 @@ const (
 	// Slabs entitle the heap to 1/slabShare of their size as headroom, up to slabHeadroom.
 	slabShare    = 2
 	slabHeadroom = 32 << 20
-	// runtimeShare is the percentage of the limit given to the Go runtime and the slabs; the rest is
-	// left for kernel overhead. The runtime always gets at least minRuntimeShare.
+	// runtimeShare is the percentage of the limit given to the Go runtime and the slabs; the rest
+	// is left for kernel overhead. The runtime always gets at least minRuntimeShare.
 	runtimeShare    = 90
 	minRuntimeShare = 10
 	wholeInPercent  = 100

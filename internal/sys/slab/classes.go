@@ -4,8 +4,8 @@ import "math/bits"
 
 const (
 	alignment = 8
-	// stepBits sets the number of size classes per doubling to 16, so that rounding a size up wastes
-	// about 3% on average.
+	// stepBits sets the number of size classes per doubling to 16, so that rounding a size up
+	// wastes about 3% on average.
 	stepBits = 4
 )
 
