@@ -235,12 +235,14 @@ func (r *Replay) Position() (index, term uint64) { return r.index, r.term }
 func (r *Replay) Fenced() bool { return r.state.Ownership() != nil }
 
 // WriteSnapshot writes a snapshot with the selected keys. Users, settings and scripts are taken
-// from the end of the log, or from the target time if withSystem is set.
+// from the end of the log, or from the target time if withSystem is set. To make room, it
+// discards the keys as of the end of the log, so Apply and Digest must not be called afterward.
 func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err error) {
-	last := r.state.Freeze()
-	defer last.Release()
+	last, target := r.state.Freeze(), r.freeze().system
+	last.Release() // only the metadata is needed
+	r.state.Close()
 	sys := last.System()
-	if target := r.freeze().system; withSystem {
+	if withSystem {
 		sys.Settings, sys.Shared, sys.Users, sys.Scripts = target.Settings, target.Shared, target.Users, target.Scripts
 	}
 	if sys.Ownership != nil {

@@ -49,7 +49,8 @@ func TestClosedNodesLeakNoMappings(t *testing.T) {
 	for i := range nodes {
 		off := holdfast.Disabled()
 		n, err := holdfast.Open(holdfast.Options{
-			Directives: []string{"dir " + dir + "/data", "bind 127.0.0.1"}, Data: off, Sentinel: off, Metrics: off,
+			Directives: []string{"dir " + dir + "/data", "bind 127.0.0.1", "election-timeout 50ms"},
+			Data:       off, Sentinel: off, Metrics: off,
 		})
 		if err != nil {
 			t.Fatal(err)
