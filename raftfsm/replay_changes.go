@@ -285,10 +285,10 @@ func (t *changeTracker) preserves(before, after store.Value, flags command.KeyFl
 	switch {
 	case before.Type() != after.Type():
 		return false
-	case before.Identical(after):
+	case before.Body().Tree == after.Body().Tree && bytes.Equal(before.Bytes(), after.Bytes()):
 		return true
 	case before.Type() == store.TypeString:
-		return bytes.Equal(before.Bytes(), after.Bytes())
+		return false
 	case flags&^command.KeyAccess == command.KeyRW|command.KeyInsert:
 		return true
 	case before.Type() != store.TypeHash || before.Len() > maxComparedFields:

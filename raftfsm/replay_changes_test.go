@@ -45,6 +45,7 @@ bzpopmin z 0 -> z; bzpopmax z 0 -> z; bzmpop 0 1 z min -> z
 zrangestore z g 0 -1 -> z; zunionstore z 1 g -> z; zinterstore z 1 g -> z; zdiffstore z 1 g -> z
 geoadd g 2 2 a -> g; geosearchstore z g fromlonlat 1 1 byradius 1 km -> z
 georadius g 1 1 1 km store z -> z; georadiusbymember g a 1 km storedist z -> z
+expire l 999 ->; expire t 999 ->; expire z 999 ->
 pfadd p x -> p; pfmerge p p2 -> p
 flushdb -> g h l l2 p p2 s s2 t t2 z; swapdb 0 1 -> g h l l2 p p2 s s2 t t2 z`
 

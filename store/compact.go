@@ -44,6 +44,8 @@ func (ks *keyspace) compact() bool {
 	switch u := ks.arena.Usage(); {
 	case u.Resident > u.Active:
 		ks.arena.Trim()
+	case ks.pinned():
+		return false
 	case ks.compaction.running:
 		ks.relocate()
 	case ks.arena.Reclaimable() >= max(minReclaimed, u.Active/reclaimedShare):
@@ -53,6 +55,11 @@ func (ks *keyspace) compact() bool {
 		return false
 	}
 	return true
+}
+
+// pinned reports whether frozen views refer to any slots, which therefore cannot be moved.
+func (ks *keyspace) pinned() bool {
+	return slices.ContainsFunc(ks.views, func(part *frozenDB) bool { return len(part.saved) > 0 })
 }
 
 // compaction is the progress of a pass over a keyspace's entries.

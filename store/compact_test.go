@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -53,6 +54,34 @@ func TestCompactionReturnsMemory(t *testing.T) {
 				t.Errorf("the contents changed: recomputed digest %x, frozen %x, live %x, error %v", sum, view.Digest(), s.Digest(), err)
 			}
 		})
+	}
+}
+
+// P7: changing or deleting keys that a frozen view has yet to read does not copy their values, and
+// the values are freed when the view is done with them.
+func TestFrozenViewSharesOldValues(t *testing.T) {
+	const n, size = 2000, 8000
+	s := store.New(1)
+	defer s.Close()
+	setSessions(s, n, size)
+	read, abandoned := s.Freeze(), s.Freeze()
+	defer read.Release()
+	cost := testkit.Measure(func() {
+		for i := range n {
+			command(s, func(tx *store.Tx) { tx.SetExpireTime(tx.Find(sessionKey(i)), 0) })
+			command(s, func(tx *store.Tx) { tx.Delete(sessionKey(i)) })
+		}
+	})
+	if cost.Bytes > n*size/8 {
+		t.Errorf("the changes allocated %d bytes", cost.Bytes)
+	}
+	abandoned.Release()
+	compact(s)
+	if sum, err := read.Recompute(func() error { return nil }); err != nil || sum != read.Digest() {
+		t.Errorf("the view's digest is %x, want %x; error %v", sum, read.Digest(), err)
+	}
+	if compact(s); s.Stats(0).Slabs.Resident != 0 {
+		t.Errorf("slab usage is %+v after the view was read", s.Stats(0).Slabs)
 	}
 }
 
@@ -143,5 +172,24 @@ func TestJournalDistinguishesKeysInTheSameSlot(t *testing.T) {
 	}
 	if fmt.Sprint(got) != "[a=1 a= b=2]" {
 		t.Errorf("the journal has %v", got)
+	}
+}
+
+// A TTL change is not merged into an earlier one if the value was replaced in between.
+func TestJournalKeepsTTLChangesInOrder(t *testing.T) {
+	s, j, key := store.New(1), new(recorder), sessionKey(1)
+	defer s.Close()
+	command(s, func(tx *store.Tx) { tx.SetString(key, []byte("old"), 0) })
+	s.StartJournal(j, func() {}).Release()
+	s.Update(1, 0, func(tx *store.Tx) {
+		tx.BeginNested(0)
+		tx.SetExpireTime(tx.Find(key), 100_000)
+		tx.Begin(0)
+		tx.SetString(key, []byte("new"), 0)
+		tx.Begin(0)
+		tx.SetExpireTime(tx.Find(key), 300_000)
+	})
+	if last := j.changes[len(j.changes)-1]; last.After.ExpireTime != 300_000 {
+		t.Errorf("the last change is %+v", last)
 	}
 }

@@ -81,20 +81,25 @@ func (ks *keyspace) check(sd *seeds) error {
 	return ks.checkStorage()
 }
 
-// checkStorage checks that everything allocated belongs to an entry, and that the sizes add up.
+// checkStorage checks that everything allocated belongs to an entry or a view, and that the sizes
+// add up.
 func (ks *keyspace) checkStorage() error {
 	var entries []entry
 	for i := range ks.table.shards {
 		entries = ks.inOrder(entries, ks.table.shards[i].buckets)
+	}
+	owners := map[slab.Ref]int32{}
+	own := func(v storedValue) {
+		if v.size > 0 {
+			owners[slab.Ref(v.ref)]++
+		}
 	}
 	var used usage
 	var allocated, large, longKeys, armed int
 	for _, e := range entries {
 		used.add(e.size(), 1)
 		allocated += len(ks.arena.Bytes(e.ref))
-		if e.value.size > 0 {
-			allocated += len(ks.arena.Bytes(slab.Ref(e.value.ref)))
-		}
+		own(e.value)
 		if e.value.onHeap() {
 			large++
 		}
@@ -103,6 +108,18 @@ func (ks *keyspace) checkStorage() error {
 		}
 		if e.timer != 0 {
 			armed++
+		}
+	}
+	for _, part := range ks.views {
+		for _, saved := range part.saved {
+			for _, rec := range saved {
+				own(rec.pinned)
+			}
+		}
+	}
+	for ref, n := range owners {
+		if allocated += len(ks.arena.Bytes(ref)); ks.pins[ref] != n-1 {
+			return fmt.Errorf("slot %x has %d owners, but %d pins", ref, n, ks.pins[ref])
 		}
 	}
 	got := [...]int{int(ks.arena.Usage().Allocated), ks.large.count(), ks.longKeys.count(), ks.timers.Len()}

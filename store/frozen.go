@@ -96,7 +96,7 @@ type frozenDB struct {
 	// The view is read one chunk at a time. A chunk is a range of hashes within one shard.
 	chunkBits int              // number of hash bits that select a chunk
 	next      int              // first chunk that Each has not read
-	saved     map[int][]record // for each unread chunk, the old contents of the keys that changed
+	saved     map[int][]record // for each chunk, the old contents of the keys that changed before it was read
 }
 
 // chunkLen caps the average number of keys per chunk.
@@ -108,6 +108,7 @@ type record struct {
 	hash       uint64
 	key        string
 	value      Value
+	pinned     storedValue // replaces value in a saved record if the value is in a slab
 	expireTime int64
 	version    uint64
 }
@@ -215,7 +216,11 @@ func (f *Frozen) each(db int, copies *buffer, fn func(rec Record) error) error {
 	}
 	var batch []record
 	for done := false; !done; {
-		batch, done = f.readChunk(part, batch[:0], copies)
+		var saved bool
+		if batch, saved = f.readChunk(part, batch[:0], copies); saved {
+			f.dropSaved(part, part.next-1)
+		}
+		done = part.next == 1<<part.chunkBits
 		for i := range batch {
 			r := &batch[i]
 			err := fn(Record{DB: db, Key: r.key, Value: r.value, ExpireTime: r.expireTime, Version: r.version})
@@ -228,28 +233,41 @@ func (f *Frozen) each(db int, copies *buffer, fn func(rec Record) error) error {
 	return nil
 }
 
-// readChunk appends the records of the next non-empty chunk to batch and reports whether that chunk
-// was the last.
-func (f *Frozen) readChunk(part *frozenDB, batch []record, copies *buffer) (records []record, done bool) {
+// readChunk appends the records of the next non-empty chunk to batch and reports whether any of
+// them had been saved.
+func (f *Frozen) readChunk(part *frozenDB, batch []record, copies *buffer) (records []record, saved bool) {
 	f.store.mu.RLock()
 	defer f.store.mu.RUnlock()
 	var buf [2 * chunkLen]entry
-	chunks := 1 << part.chunkBits
-	for ; part.next < chunks && len(batch) == 0; part.next++ {
+	for ; part.next < 1<<part.chunkBits && len(batch) == 0; part.next++ {
 		for _, e := range part.keys.chunk(buf[:0], part.next, part.chunkBits) {
 			if e.version <= part.maxVersion && part.chunkOf(e.hash) == part.next {
 				batch = append(batch, e.record(copies, copies != nil))
 			}
 		}
-		if saved, ok := part.saved[part.next]; ok {
-			batch = append(batch, saved...)
-			slices.SortFunc(batch, compareRecords)
-			// A key is both saved and unchanged if its change was undone.
-			batch = slices.CompactFunc(batch, func(a, b record) bool { return a.key == b.key })
-			delete(part.saved, part.next)
+		for _, rec := range part.saved[part.next] {
+			if rec.pinned.size > 0 {
+				rec.value = part.keys.exportTo(copies, rec.pinned)
+			}
+			batch, saved = append(batch, rec), true
 		}
 	}
-	return batch, part.next == chunks
+	if saved {
+		slices.SortFunc(batch, compareRecords)
+		// A key is both saved and unchanged if its change was undone.
+		batch = slices.CompactFunc(batch, func(a, b record) bool { return a.key == b.key })
+	}
+	return batch, saved
+}
+
+// dropSaved frees the saved records of a chunk.
+func (f *Frozen) dropSaved(part *frozenDB, chunk int) {
+	f.store.mu.Lock()
+	defer f.store.mu.Unlock()
+	for _, rec := range part.saved[chunk] {
+		part.keys.free(rec.pinned)
+	}
+	delete(part.saved, chunk)
 }
 
 // chunk appends to dst, in order, the entries of the buckets that cover the hashes whose top bits
@@ -264,12 +282,22 @@ func (ks *keyspace) chunk(dst []entry, i, bits int) []entry {
 	return ks.inOrder(dst, sh.buckets[sh.bucketOf(first):sh.bucketOf(first|(1<<rest-1))+1])
 }
 
-// Release frees the view. It is idempotent and briefly takes the exclusive lock.
+// Release frees the view. It is idempotent. It takes the exclusive lock briefly, but repeatedly if
+// many unread keys have changed.
 func (f *Frozen) Release() {
 	f.store.mu.Lock()
 	for _, part := range f.dbs {
+		part.used, part.next = true, math.MaxInt // stop saving keys
+	}
+	f.store.mu.Unlock()
+	for _, part := range f.dbs {
+		for chunk := range part.saved {
+			f.dropSaved(part, chunk)
+		}
+	}
+	f.store.mu.Lock()
+	for _, part := range f.dbs {
 		part.keys.views = slices.DeleteFunc(part.keys.views, func(p *frozenDB) bool { return p == part })
-		part.saved, part.used = nil, true
 	}
 	f.store.mu.Unlock()
 	if f.store.closed.Load() {
@@ -286,19 +314,22 @@ func (ks *keyspace) beforeChange(e entry) {
 }
 
 func (ks *keyspace) save(e entry) {
-	var rec *record
 	for _, part := range ks.views {
 		i := part.chunkOf(e.hash)
 		if e.version > part.maxVersion || i < part.next ||
 			slices.ContainsFunc(part.saved[i], func(r record) bool { return r.hash == e.hash && r.key == e.key() }) {
 			continue
 		}
-		if rec == nil {
-			rec = new(e.record(nil, true))
+		rec := record{hash: e.hash, key: e.keyString(), expireTime: e.expireTime, version: e.version}
+		if e.value.size > 0 {
+			rec.pinned = e.value
+			ks.pin(e.value)
+		} else {
+			rec.value = ks.export(e.value)
 		}
 		if part.saved == nil {
 			part.saved = map[int][]record{}
 		}
-		part.saved[i] = append(part.saved[i], *rec)
+		part.saved[i] = append(part.saved[i], rec)
 	}
 }

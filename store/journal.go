@@ -123,7 +123,11 @@ func (tx *Tx) journalChange(e entry, before, after *state) {
 func (tx *Tx) merge(e entry, c *Change) bool {
 	m := &tx.merges
 	at, ok := m.last[e]
-	if !ok || tx.changes[at].Kind == ChangedTTL && c.Kind != ChangedTTL {
+	if !ok {
+		return false
+	}
+	if tx.changes[at].Kind == ChangedTTL && c.Kind != ChangedTTL {
+		delete(m.last, e) // later changes must not overtake c
 		return false
 	}
 	after := &tx.changes[at].After

@@ -27,6 +27,8 @@ type storage struct {
 	arena    slab.Arena
 	large    registry[Value]
 	longKeys registry[string]
+	// pins counts, for each value slot that frozen views have saved, the owners beyond the first.
+	pins map[slab.Ref]int32
 }
 
 // storedValue is the form of a Value inside a slot.
@@ -89,12 +91,28 @@ func (s *storage) exportTo(b *buffer, stored storedValue) Value {
 	return v.clipped()
 }
 
+// pin adds an owner to a value in a slab. Each owner must call free.
+func (s *storage) pin(stored storedValue) {
+	if s.pins == nil {
+		s.pins = map[slab.Ref]int32{}
+	}
+	s.pins[slab.Ref(stored.ref)]++
+}
+
+// free frees a value, unless it has another owner.
 func (s *storage) free(stored storedValue) {
-	switch {
+	switch ref := slab.Ref(stored.ref); {
 	case stored.onHeap():
 		s.large.remove(stored.ref)
-	case stored.size > 0:
-		s.arena.Free(slab.Ref(stored.ref))
+	case stored.size == 0:
+	case s.pins[ref] == 0:
+		s.arena.Free(ref)
+	case s.pins[ref] > 1:
+		s.pins[ref]--
+	case len(s.pins) > 1:
+		delete(s.pins, ref)
+	default:
+		s.pins = nil // a map never shrinks
 	}
 }
 

@@ -6,7 +6,7 @@
 // A keyspace is a sharded hash table. Keys are ordered by a keyed hash, so a SCAN cursor is valid
 // on every node regardless of earlier inserts and removals. A Tx retains what it overwrites until
 // the next command begins, so that a command can be undone. A Frozen view shares the keyspaces with
-// the store, which copies a key to the view before the key's first change after the freeze.
+// the store, which saves a key for the view before the key's first change after the freeze.
 //
 // Keys and small values are stored in slabs outside the Go heap. They leave the store only as
 // copies, so nothing outside the store's lock ever refers to a slab.

@@ -94,10 +94,11 @@ func (tx *Tx) SetString(key, b []byte, expireTime int64) *Entry {
 }
 
 // Move moves the entry's value and TTL to the given key in database db, overwriting any existing
-// key. Unlike Delete followed by Set, it does not count the value as new memory.
+// key. Unlike Delete followed by Set, it does not count a large value as new memory.
 func (tx *Tx) Move(e *Entry, db int, key []byte) {
 	selected := tx.db
 	tx.remove(e.entry)
+	tx.hold(int(e.value.size))
 	tx.db = db
 	moved := tx.set(key, e.borrow().clipped(), e.expireTime)
 	delete(tx.held.values, moved)
@@ -137,7 +138,7 @@ func (tx *Tx) set(key []byte, v Value, expireTime int64) entry {
 // Append appends a copy of suffix to e, which must hold a string. It takes amortized O(len(suffix))
 // time, plus the time to copy a string of up to MaxCopied bytes.
 func (tx *Tx) Append(e *Entry, suffix []byte) {
-	tx.work += int64(len(suffix)) / 2
+	tx.work += int64(len(suffix))/2 + int64(e.value.size)
 	old := e.borrow()
 	var longer []byte
 	if int(old.size)+len(suffix) <= MaxCopied {
@@ -371,6 +372,7 @@ func (tx *Tx) assign(e entry, st state) {
 	}
 	tx.store.dropPruned(e)
 	old := e.value
+	tx.work += max(int64(old.size)-int64(st.value.size), 0) / 2 // a journal gets a copy of the old value
 	free := tx.undo.assigning(e, st.value)
 	e.keys.assign(e, st)
 	if free {

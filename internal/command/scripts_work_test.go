@@ -84,7 +84,7 @@ func TestScriptsDeleteByPatternInLargeDatabasesWithDefaultSettings(t *testing.T)
 }
 
 // P7: the data that a script adds counts toward its memory limit, as do its undo records and
-// events. Replacing, moving or slightly modifying a value does not count.
+// events. Replacing or slightly modifying a value, or moving a large one, does not count.
 func TestChangesCountTowardTheScriptMemoryLimit(t *testing.T) {
 	const limit = 8 << 20
 	m := withJobs(t, 3*limit/600)
@@ -97,6 +97,7 @@ func TestChangesCountTowardTheScriptMemoryLimit(t *testing.T) {
 		`for i = 1, 20 do redis.call('rpush', 'list', ('x'):rep(1e6)) end`:                               true,
 		`for i = 1, 1e6 do redis.call('incr', 'n') end`:                                                  true,
 		`for i = 1, 1e4 do redis.call('zadd', 'delayed', 1, ('j'):rep(590) .. 1e9 + i .. 'x') end`:       true,
+		`redis.call('setbit', 1, 64000, 1) for i = 1, 2000 do redis.call('rename', i, i + 1) end`:        true,
 		`redis.call('copy', 'delayed', 'copy')`:                                                          true,
 		`for i = 1, 50 do redis.call('setrange', 'string', i, 'x') end`:                                  false,
 		`for i = 1, 1e4 do redis.call('hset', 'hash', i % 40, ('x'):rep(80)) end`:                        false,

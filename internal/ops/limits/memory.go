@@ -78,6 +78,9 @@ const (
 	// recoveredPercent is the usage, as a percentage of the limit, below which the node logs that
 	// memory has recovered.
 	recoveredPercent = 70
+	// slackPercent is how much memory in free slots, as a percentage of the limit, is not counted.
+	// Deleting keys therefore makes room at once, even before compaction has released any slabs.
+	slackPercent = 5
 	// compactSteps limits compaction to about a tenth of the default heartbeat interval.
 	compactSteps = 64
 	// minShrinkage is how many bytes the dataset must shrink by before the heap is released.
@@ -137,7 +140,9 @@ func (m *Memory) measure() {
 		m.state.SetCeiling(math.MaxInt64)
 		return
 	}
-	full := limit / 100 * fullPercent
+	slots := m.state.Stats(0).Slabs
+	slack := min(slots.Resident-slots.Allocated, limit/100*slackPercent)
+	full := limit/100*fullPercent + slack
 	if inUse > full && m.lastData-m.dataAtGC > limit/100*overcountPercent {
 		runtime.GC() // data may be counted twice, for example after a snapshot restore
 		inUse, _, data = m.inUse()
@@ -147,7 +152,7 @@ func (m *Memory) measure() {
 	case !m.low && inUse > full:
 		m.low = true
 		m.log.Error("memory is low; if this node is the master or too many nodes are low on memory, only writes that delete data are accepted", attrs...)
-	case m.low && inUse < limit/100*recoveredPercent:
+	case m.low && inUse < limit/100*recoveredPercent+slack:
 		m.low = false
 		m.log.Info("memory usage is back to normal", attrs...)
 	}

@@ -31,7 +31,8 @@ func TestRestoredDataIsCountedOnce(t *testing.T) {
 	}
 }
 
-// Slabs count toward the limit until compaction has released them, even if their keys are gone.
+// Slabs count toward the limit until compaction has released them, even if most of their keys are
+// gone.
 func TestSlabsCountUntilReclaimed(t *testing.T) {
 	const keys, limit = 32_000, 128 << 20
 	c := config.Default()
@@ -60,4 +61,28 @@ func TestSlabsCountUntilReclaimed(t *testing.T) {
 		m.reclaim()
 	}
 	expect("after compaction", false, func(*store.Tx, int) {})
+}
+
+// Deleting too few keys to trigger compaction still makes room for new ones.
+func TestSmallDeletionMakesRoom(t *testing.T) {
+	c := config.Default()
+	c.MemoryLimit = 256 << 20
+	state := store.New(1)
+	defer state.Close()
+	m := NewMemory(slog.New(slog.DiscardHandler), config.NewSettings(c), state, false, nil)
+	low := func() bool {
+		runtime.GC()
+		m.measure()
+		return state.AboveCeiling()
+	}
+	keys, value := 0, make([]byte, 4000)
+	for ; keys%200 != 0 || !low(); keys++ {
+		state.Update(1, 1, func(tx *store.Tx) { tx.SetString(fmt.Append(nil, keys), value, 0) })
+	}
+	for i := 0; i < keys; i += 50 {
+		state.Update(1, 1, func(tx *store.Tx) { tx.Delete(fmt.Append(nil, i)) })
+	}
+	if low() {
+		t.Errorf("memory is still low after deleting 2%% of %d keys", keys)
+	}
 }
