@@ -66,11 +66,13 @@ func (c *batching) linger(batches int, took time.Duration, wake func()) {
 	}
 	wait := min(2*took, maxLinger)
 	c.expected, c.until = batches, clock.Mono()+wait
-	if c.timer == nil {
+	switch {
+	case batches == 1: // the first batch to arrive ends the wait, so no timer is needed
+	case c.timer == nil:
 		c.timer = time.AfterFunc(wait, wake)
-		return
+	default:
+		c.timer.Reset(wait)
 	}
-	c.timer.Reset(wait)
 }
 
 // partQueue holds client requests in arrival order, in two sections: light parts first, then heavy

@@ -542,6 +542,7 @@ func (p *Proposer) applied(f *proposal) {
 		p.mu.queue.push(rest, size)
 	}
 	p.giveTurnLocked(f)
+	hasWork := p.readyLocked() || p.mu.pause != nil // Run also ends a pause's wait
 	p.mu.Unlock()
 	for _, t := range rejected {
 		p.reject(t)
@@ -555,7 +556,9 @@ func (p *Proposer) applied(f *proposal) {
 	if f.sawExpired {
 		wake.Notify(p.expireNow)
 	}
-	p.notify()
+	if hasWork {
+		p.notify()
+	}
 }
 
 // ProposerStats holds cumulative counters and the current load.
