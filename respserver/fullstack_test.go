@@ -80,7 +80,7 @@ func startFullStack(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.
 		End:     func(ctx context.Context, id store.WaitID) error { return w.proposer.EndWaits(ctx, id) },
 	})
 	w.fsm = raftfsm.New(raftfsm.Config{
-		Store: w.store, Lookup: table.ByName, Clock: clock.System{}, Log: quiet, Sink: nopSink{},
+		Store: w.store, Lookup: table.ByName, Clock: clock.System{}, Log: quiet, Sink: feedSink{w.feed},
 		Watch: []raftfsm.Watcher{respserver.NewInvalidator(w.tracked), w.feed},
 		Waits: w.waits,
 		Called: func(reader int64, c *command.Call, reply resp.Value, work int64) {
@@ -136,9 +136,10 @@ func (w *fullStack) initUsers(tb testing.TB, table *command.Table) {
 	}
 }
 
-type nopSink struct{}
+// feedSink delivers each entry's messages, as a node does.
+type feedSink struct{ feed *notify.Feed }
 
-func (nopSink) Applied(raftfsm.Update) {}
+func (s feedSink) Applied(raftfsm.Update) { s.feed.Flush() }
 
 // establish makes the node master of the current term, retrying if Raft rejects the entry.
 func (w *fullStack) establish(tb testing.TB) {

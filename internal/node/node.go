@@ -241,6 +241,7 @@ func (n *Node) buildInMemory(c *config.Config) {
 	n.state.OnMiss(func(events []store.Event) {
 		if n.messages.Watching() {
 			n.messages.Changed(0, events)
+			n.messages.Flush()
 		}
 	})
 	n.tracked = tracking.New(tracking.Limits{})

@@ -224,6 +224,7 @@ var _ raftfsm.Sink = (*Node)(nil)
 // Applied runs on the state machine's goroutine after each entry is applied and before the entry's
 // proposer is notified.
 func (n *Node) Applied(u raftfsm.Update) {
+	n.messages.Flush()
 	n.crashLoop.Reached(u.Term, u.Index)
 	if u.Restored {
 		n.closeTracking() // disconnect the clients that connected during the restore

@@ -25,6 +25,8 @@ const (
 	itemOverhead = 80
 	// keptCounts is the number of recent messages whose receiver counts are retained.
 	keptCounts = 1 << 16
+	// maxReusedQueue is the largest queue capacity, in items, that is kept for reuse.
+	maxReusedQueue = 4096
 )
 
 // Feed delivers messages and events to a hub's subscribers, exactly once and in log order. It is
@@ -95,7 +97,8 @@ func (f *Feed) Select(events string) {
 // Watching reports whether there are subscribers. It costs a single atomic load.
 func (f *Feed) Watching() bool { return f.hub.Active() }
 
-// Changed enqueues the messages and events produced by one log unit or by a read.
+// Changed enqueues the messages and events produced by one log unit or by a read. Their delivery
+// may be delayed until Flush is called.
 func (f *Feed) Changed(_ int64, events []store.Event) {
 	s := f.selected.Load()
 	wanted := s.classes | store.ClassMessage | store.ClassShardMessage
@@ -114,7 +117,14 @@ func (f *Feed) Changed(_ int64, events []store.Event) {
 		f.skipLocked()
 	}
 	f.mu.Unlock()
-	wake.Notify(f.ready)
+}
+
+// Flush starts delivering the enqueued items and does not block. Call it after each log entry, so
+// that a subscriber receives all of the entry's messages in one write.
+func (f *Feed) Flush() {
+	if f.delivered.Load() < f.enqueued.Load() {
+		wake.Notify(f.ready)
+	}
 }
 
 // Skip disconnects all subscribers. Call it when a snapshot replaces the state, because the events
@@ -131,6 +141,7 @@ func (f *Feed) skipLocked() { f.mu.queue, f.mu.bytes, f.mu.gap = nil, 0, true }
 
 // Run delivers queued items until ctx is canceled.
 func (f *Feed) Run(ctx context.Context) error {
+	var spare []item
 	for {
 		select {
 		case <-ctx.Done():
@@ -139,7 +150,7 @@ func (f *Feed) Run(ctx context.Context) error {
 		}
 		f.mu.Lock()
 		queue, gap, upTo := f.mu.queue, f.mu.gap, f.enqueued.Load()
-		f.mu.queue, f.mu.bytes, f.mu.gap = nil, 0, false
+		f.mu.queue, f.mu.bytes, f.mu.gap = spare, 0, false
 		f.mu.Unlock()
 		if gap {
 			f.hub.Interrupt()
@@ -150,6 +161,10 @@ func (f *Feed) Run(ctx context.Context) error {
 		}
 		f.delivered.Store(upTo)
 		f.progress.Broadcast()
+		clear(queue)
+		if spare = queue[:0]; cap(spare) > maxReusedQueue {
+			spare = nil
+		}
 	}
 }
 
@@ -191,6 +206,7 @@ func (f *Feed) Settle(ctx context.Context) error {
 		if f.delivered.Load() >= upTo {
 			break
 		}
+		f.Flush() // the rest of the current entry may take long
 		select {
 		case <-progress:
 		case <-ctx.Done():

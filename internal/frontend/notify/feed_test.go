@@ -89,6 +89,17 @@ func TestSettingSelectsEvents(t *testing.T) {
 	}
 }
 
+// Flush delivers the messages without anyone waiting for them.
+func TestFlushWakesSubscribers(t *testing.T) {
+	r := start(t)
+	r.Changed(0, []store.Event{message(1, "c", "m")})
+	r.Flush()
+	<-r.all.Ready()
+	if got := r.all.Take(nil); len(got) != 1 {
+		t.Errorf("got messages %v", got)
+	}
+}
+
 // Every message is delivered once and in order, and its receiver count is correct.
 func TestMessagesArriveOnceAndInOrder(t *testing.T) {
 	r := start(t)
@@ -178,9 +189,11 @@ func TestStateMachineDoesNotWaitForSubscribers(t *testing.T) {
 	for i := range uint64(2) {
 		r.Changed(0, []store.Event{message(i+1, "slow", "")})
 	}
+	r.Flush()
 	<-stuck // delivery is now blocked
 	for i := range uint64(10_000) {
 		r.Changed(0, []store.Event{message(i+3, "c", "")})
+		r.Flush()
 	}
 	close(release)
 	if err := r.Settle(t.Context()); err != nil {
