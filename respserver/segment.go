@@ -139,11 +139,12 @@ func (g *segment) fail(from, to int, reply resp.Value) {
 }
 
 // chunkEnd returns the index just past the last step that shares a view with steps[from]. A read
-// that is not known to be fast gets its own view.
+// that may hold the store's lock for long gets its own view.
 func (g *segment) chunkEnd(from int) int {
+	const brief = command.FlagFast | command.FlagLazy
 	args := 0
 	for i := from; i < len(g.steps); i++ {
-		if s := &g.steps[i]; s.call.entry != nil && !s.call.Spec.Has(command.FlagFast) {
+		if s := &g.steps[i]; s.call.entry != nil && s.call.Spec.Flags&brief == 0 {
 			return max(i, from+1)
 		}
 		args += len(g.steps[i].call.Args)

@@ -44,6 +44,28 @@ func TestPipelineIsBatched(t *testing.T) {
 	}
 }
 
+// Reads with lazy replies share a view, but do not run inline.
+func TestLazyReadsShareView(t *testing.T) {
+	w := startFullStack(t)
+	p := w.dial(t)
+	p.send("HSET h f v", "SADD s m")
+	p.wantAll(":1", ":1")
+	inline := w.fsm.Stats().Reads
+	p.send("HSET h f w", "HGETALL h", "SMEMBERS s", "HKEYS h", "HVALS h", "HSET h f x")
+	p.wantAll(":0", "[f w]", "[m]", "[f]", "[w]", ":0")
+	if n := w.fsm.Stats().Reads - inline; n != 0 {
+		t.Errorf("%d reads ran inline", n)
+	}
+
+	r := start(t, func(c *respserver.Config) { c.Table = fullTable(t) })
+	p = r.dial(t)
+	p.send("HGETALL h", "GET a", "SMEMBERS s", "HKEYS h", "HVALS h")
+	p.wantAll("[]", "null", "[]", "[]", "[]")
+	if n := r.node.views.Load(); n != 1 {
+		t.Errorf("%d views for a pipeline of lazy reads", n)
+	}
+}
+
 // A read with many arguments does not run inline, where it would block the state machine.
 func TestLongReadsDoNotRunInline(t *testing.T) {
 	r := start(t)

@@ -52,7 +52,7 @@ func hashReads() []*Spec {
 	whole := func(s Spec, kind resp.Kind, names, values bool) *Spec {
 		s.Arity, s.Keys, s.Since, s.Syntax = 2, oneKey(KeyRO|KeyAccess), "2.0.0", "key"
 		s.Tips, s.Complexity = []string{"nondeterministic_output_order"}, "O(N) in the size of the hash"
-		s.Do = Reads(parseKey, wholeHash(kind, names, values))
+		s.Flags, s.Do = FlagLazy, Reads(parseKey, wholeHash(kind, names, values))
 		return &s
 	}
 	return []*Spec{

@@ -37,7 +37,7 @@ func setWrites() []*Spec {
 func setReads() []*Spec {
 	return []*Spec{
 		{
-			Name: "smembers", Arity: 2, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(N) in the size of the set",
+			Name: "smembers", Arity: 2, Flags: FlagLazy, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(N) in the size of the set",
 			Tips:    []string{"nondeterministic_output_order"},
 			Summary: "Lists the members of a set.", Syntax: "key",
 			Do: Reads(parseKey, smembers),

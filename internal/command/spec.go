@@ -56,6 +56,9 @@ const (
 	FlagSystem       // not meant for applications; only COMMAND DOCS shows this flag
 	FlagNotReadOnly  // a read command that Redis does not flag as "readonly"
 	FlagDurable      // a local command that an ephemeral node rejects; COMMAND does not show this flag
+	// FlagLazy marks a read that is not fast, but holds the store's lock only for a lookup because
+	// its reply is lazy (see resp.Lazy). COMMAND does not show this flag.
+	FlagLazy
 )
 
 // KeyFlags describes how a command accesses a key. The flags are named as in Redis.
