@@ -88,11 +88,21 @@ func (v Value) Memory() int64 {
 // itself and for each nested element. Shared elements are counted each time they occur. Counting
 // stops once the size exceeds limit.
 func (v Value) Size(overhead, limit int64) int64 {
-	size := overhead + int64(len(v.str))
-	if v.Len() == 0 {
-		return size
+	if v.IsLazy() {
+		return v.lazySize(overhead, limit)
 	}
-	for e := range v.All() {
+	size := overhead + int64(len(v.str))
+	for _, e := range v.Elems() {
+		if size += e.Size(overhead, limit-size); size > limit {
+			break
+		}
+	}
+	return size
+}
+
+func (v Value) lazySize(overhead, limit int64) int64 {
+	size := overhead
+	for e := range v.elems.lazy {
 		if size += e.Size(overhead, limit-size); size > limit {
 			break
 		}
@@ -227,9 +237,16 @@ func (v Value) Len() int {
 	return v.elems.n
 }
 
+// IsLazy reports whether v was created by Lazy.
+func (v Value) IsLazy() bool { return v.elems != nil && v.elems.lazy != nil }
+
 // All iterates over the elements of an aggregate reply. Prefer it to Elems for long replies.
+//
+// A loop over All allocates, and moves the variables that it assigns to the heap even on calls that
+// never reach the loop. Hot paths therefore use Elems unless the reply is lazy, and keep the loop
+// in a separate function.
 func (v Value) All() iter.Seq[Value] {
-	if v.elems != nil && v.elems.lazy != nil {
+	if v.IsLazy() {
 		return v.elems.lazy
 	}
 	return slices.Values(v.Elems())
@@ -347,6 +364,16 @@ func (v Value) AppendHeader(dst []byte, proto int) []byte {
 	return append(strconv.AppendInt(append(dst, mark), int64(n), 10), '\r', '\n')
 }
 
+// AppendMessage appends a Pub/Sub message: a push of bulk strings that consists of names followed
+// by payload. It is equivalent to building the reply with Push, but does not allocate.
+func AppendMessage(dst []byte, proto int, names []string, payload []byte) []byte {
+	dst = Value{kind: KindPush, elems: &elements{n: len(names) + 1}}.AppendHeader(dst, proto)
+	for _, name := range names {
+		dst = redcon.AppendBulkString(dst, name)
+	}
+	return redcon.AppendBulk(dst, payload)
+}
+
 // AppendElemPrefix appends any prefix that element i of an aggregate needs. In RESP3, each pair of
 // a KindPairs reply is a nested array.
 func (v Value) AppendElemPrefix(dst []byte, i, proto int) []byte {
@@ -357,12 +384,16 @@ func (v Value) AppendElemPrefix(dst []byte, i, proto int) []byte {
 }
 
 func (v Value) appendElems(dst []byte, proto int) []byte {
-	if v.elems.lazy == nil {
-		for i, e := range v.elems.list {
-			dst = e.Append(v.AppendElemPrefix(dst, i, proto), proto)
-		}
-		return dst
+	if v.IsLazy() {
+		return v.appendLazy(dst, proto)
 	}
+	for i, e := range v.elems.list {
+		dst = e.Append(v.AppendElemPrefix(dst, i, proto), proto)
+	}
+	return dst
+}
+
+func (v Value) appendLazy(dst []byte, proto int) []byte {
 	i := 0
 	for e := range v.elems.lazy {
 		dst = e.Append(v.AppendElemPrefix(dst, i, proto), proto)

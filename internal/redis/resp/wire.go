@@ -27,11 +27,16 @@ func (v Value) AppendWire(dst []byte) []byte {
 	case KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted:
 		return append(binary.AppendUvarint(dst, uint64(len(v.str))), v.str...)
 	case KindArray, KindMap, KindSet, KindPairs, KindPush:
-		dst = binary.AppendUvarint(dst, uint64(v.Len()))
-		for e := range v.All() {
-			dst = e.AppendWire(dst)
-		}
+		return v.appendWireElems(binary.AppendUvarint(dst, uint64(v.Len())))
 	default: // no payload
+		return dst
+	}
+}
+
+// appendWireElems is separate from AppendWire so that other kinds do not allocate; see All.
+func (v Value) appendWireElems(dst []byte) []byte {
+	for e := range v.All() {
+		dst = e.AppendWire(dst)
 	}
 	return dst
 }
