@@ -44,11 +44,8 @@ const staticBufferSize = 16 << 10
 // and the connection is closed. The shared argument may be true only if the reply's bytes are
 // immutable. Stored values are immutable, but request bytes are overwritten by the next request.
 func (r *replyWriter) put(v resp.Value, shared bool) {
-	if (len(v.Bytes()) > staticBufferSize || v.Len() > 0) && r.err == nil {
-		hard := r.limit().Hard
-		if limit := max(hard, staticBufferSize); hard > 0 && v.Size(framingBytes, limit) > limit {
-			r.overflow()
-		}
+	if len(v.Bytes()) > staticBufferSize || v.Len() > 0 {
+		r.checkSize(func(limit int64) int64 { return v.Size(framingBytes, limit) })
 	}
 	others := r.out.Unsent
 	r.out.Unsent = max(others, v.Memory())
@@ -56,18 +53,49 @@ func (r *replyWriter) put(v resp.Value, shared bool) {
 	r.out.Unsent = others
 }
 
+// writeMessage is like write for a Pub/Sub message, which consists of names followed by payload.
+func (r *replyWriter) writeMessage(payload []byte, names ...string) {
+	size := int64(2*framingBytes + len(payload))
+	for _, name := range names {
+		size += int64(framingBytes + len(name))
+	}
+	if size > staticBufferSize {
+		r.checkSize(func(int64) int64 { return size })
+	}
+	if r.err != nil {
+		return
+	}
+	others := r.out.Unsent
+	r.out.Unsent = max(others, size)
+	r.out.Borrow()
+	r.out.Buf = resp.AppendMessage(r.out.Buf, r.proto, names, payload)
+	r.flushIfLarge()
+	r.out.Unsent = others
+}
+
+// checkSize closes the connection if a reply exceeds the hard output limit. It calls size only if
+// there is such a limit, and size may stop counting there.
+func (r *replyWriter) checkSize(size func(limit int64) int64) {
+	hard := r.limit().Hard
+	if limit := max(hard, staticBufferSize); hard > 0 && r.err == nil && size(limit) > limit {
+		r.overflow()
+	}
+}
+
 // encode encodes a reply or one of its elements, and flushes the buffer when it grows large. It
 // does nothing after an error.
+//
+// Aggregates are encoded one element at a time. Elements may share memory, so the encoded reply can
+// be much larger than the reply in memory.
 func (r *replyWriter) encode(v resp.Value, shared bool) {
 	if r.err != nil {
 		return
 	}
+	r.out.Borrow()
 	switch {
 	case shared && v.Kind() == resp.KindBulk && len(v.Bytes()) >= zeroCopyThreshold:
 		r.writeZeroCopy(v.Bytes())
-	case v.Len() > 0 && v.Size(framingBytes, clientconn.FlushThreshold) > clientconn.FlushThreshold:
-		// Encode one element at a time. Elements may share memory, so the encoded reply can be much
-		// larger than the reply in memory.
+	case v.IsLazy():
 		r.out.Buf = v.AppendHeader(r.out.Buf, r.proto)
 		i := 0
 		for e := range v.All() {
@@ -75,9 +103,19 @@ func (r *replyWriter) encode(v resp.Value, shared bool) {
 			r.encode(e, shared)
 			i++
 		}
+	case v.Len() > 0:
+		r.out.Buf = v.AppendHeader(r.out.Buf, r.proto)
+		for i, e := range v.Elems() {
+			r.out.Buf = v.AppendElemPrefix(r.out.Buf, i, r.proto)
+			r.encode(e, shared)
+		}
 	default:
 		r.out.Buf = v.Append(r.out.Buf, r.proto)
 	}
+	r.flushIfLarge()
+}
+
+func (r *replyWriter) flushIfLarge() {
 	if len(r.out.Buf) >= clientconn.FlushThreshold {
 		_ = r.flush() // the next flush returns the error
 	}
@@ -88,10 +126,11 @@ func (r *replyWriter) writeZeroCopy(b []byte) {
 	if r.flush() != nil {
 		return
 	}
-	own := r.out.Buf
-	r.out.Buf = b
-	_ = r.flush() // Flush does not keep b for reuse, even on failure
-	r.out.Buf = append(own, '\r', '\n')
+	r.out.Buf = b // not borrowed, so Flush does not reuse it
+	_ = r.flush()
+	r.out.Buf = nil // Flush leaves b in place if it fails
+	r.out.Borrow()
+	r.out.Buf = append(r.out.Buf, '\r', '\n')
 }
 
 // flush sends the encoded replies. After an error nothing more is written, and every flush returns

@@ -1,6 +1,7 @@
 package clientconn
 
 import (
+	"bytes"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -24,10 +25,10 @@ func Ticks(d time.Duration) int64 { return int64((d + TickPeriod - 1) / TickPeri
 
 // Buffer sizes, in bytes.
 const (
-	maxRetainedBuffer = 16 << 10  // largest buffer that an idle connection retains
-	FlushThreshold    = 256 << 10 // buffer size at which the caller should flush mid-pipeline
-	writeChunk        = 256 << 10 // bytes that a slow reader must consume to count as progress
-	MaxPending        = 128 << 20 // Flush should block once a client has this many bytes pending
+	FlushThreshold  = 256 << 10          // buffer size at which the caller should flush mid-pipeline
+	maxPooledBuffer = 2 * FlushThreshold // largest buffer that is reused
+	writeChunk      = 256 << 10          // bytes that a slow reader must consume to count as progress
+	MaxPending      = 128 << 20          // Flush should block once a client has this many bytes pending
 	// maxInlineWrite is the largest write that Flush performs inline on a socket that supports only
 	// blocking writes.
 	maxInlineWrite = 16 << 10
@@ -39,12 +40,13 @@ const (
 // reading, which matters because clients may send a long pipeline before they read any reply. Flush
 // blocks once too much output is pending.
 //
-// The caller must serialize access to Buf, Unsent and Flush.
+// The caller must serialize access to Buf, Unsent, Borrow and Flush.
 type Output struct {
 	sock *Socket
 	Buf  []byte
 	// Unsent is the memory held by replies that are built but not yet encoded.
-	Unsent int64
+	Unsent   int64
+	borrowed *[]byte // the element of buffers that Buf came from, if any
 
 	inlineWrite atomic.Bool  // Flush is in a write that may block
 	writing     atomic.Bool  // the writer goroutine is running
@@ -120,14 +122,51 @@ func (o *Output) Init(sock *Socket, pool *Pool) {
 	o.pending.sum, o.stalled.sum = &pool.pending, &pool.stalled
 }
 
-// Flush sends Buf and keeps the buffer for reuse only if it is small. It returns ErrOutputLimit if
-// the pending output exceeds limit.Hard. It blocks while more than maxPending bytes are pending.
+// buffers holds empty reply buffers. A connection needs one only between encoding and flushing, so
+// a few buffers serve any number of connections.
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// Borrow sets Buf to a shared buffer if Buf is nil. Call it before appending to Buf. The next Flush
+// returns the buffer, so the caller must not keep a reference to it. Flush never reuses a Buf that
+// was not borrowed.
+func (o *Output) Borrow() {
+	if o.Buf == nil {
+		o.borrowed, _ = buffers.Get().(*[]byte)
+		o.Buf = *o.borrowed
+	}
+}
+
+// release sets Buf to nil and makes a borrowed buffer available to other connections.
+func (o *Output) release() {
+	if o.borrowed != nil && cap(o.Buf) <= maxPooledBuffer {
+		*o.borrowed = o.Buf[:0]
+		buffers.Put(o.borrowed)
+	}
+	o.Buf, o.borrowed = nil, nil
+}
+
+// detach sets Buf to nil and returns its contents from the given offset on. Pending output is
+// accounted for by length, so it must not keep a borrowed buffer of a much larger capacity alive.
+func (o *Output) detach(from int) []byte {
+	rest := o.Buf[from:]
+	if o.borrowed != nil && len(rest) < cap(o.Buf)/2 {
+		rest = bytes.Clone(rest)
+	} else {
+		o.borrowed = nil
+	}
+	o.release()
+	return rest
+}
+
+// Flush sends Buf and sets it to nil. It returns ErrOutputLimit if the pending output exceeds
+// limit.Hard. It blocks while more than maxPending bytes are pending.
 func (o *Output) Flush(limit OutputLimit, maxPending int64) error {
 	if len(o.Buf) == 0 {
+		o.release()
 		return nil
 	}
 	if o.writing.Load() {
-		return o.enqueue(limit, maxPending)
+		return o.enqueue(o.detach(0), limit, maxPending)
 	}
 	n, err := o.sendNow()
 	if err != nil {
@@ -135,12 +174,9 @@ func (o *Output) Flush(limit OutputLimit, maxPending int64) error {
 	}
 	o.pool.sent.Add(int64(n))
 	if n < len(o.Buf) || o.sock.hasBuffered() {
-		o.Buf = o.Buf[n:]
-		return o.enqueue(limit, maxPending)
+		return o.enqueue(o.detach(n), limit, maxPending)
 	}
-	if o.Buf = o.Buf[:0]; cap(o.Buf) > maxRetainedBuffer {
-		o.Buf = nil
-	}
+	o.release()
 	return nil
 }
 
@@ -159,18 +195,17 @@ func (o *Output) sendNow() (n int, err error) {
 	return o.sock.Write(o.Buf)
 }
 
-// enqueue hands Buf to the writer goroutine and blocks while too much output is pending.
-func (o *Output) enqueue(limit OutputLimit, maxPending int64) error {
-	// Clamp the capacity: a Buf larger than this is a stored value being sent without a copy. If a
-	// reply owns that value, it is already counted in Unsent.
-	n, held := int64(len(o.Buf)), int64(min(cap(o.Buf), 2*FlushThreshold))+o.Unsent
+// enqueue hands buf to the writer goroutine and blocks while too much output is pending.
+func (o *Output) enqueue(buf []byte, limit OutputLimit, maxPending int64) error {
+	// Clamp the capacity: a buffer larger than this is a stored value being sent without a copy.
+	// If a reply owns that value, it is already counted in Unsent.
+	n, held := int64(len(buf)), int64(min(cap(buf), 2*FlushThreshold))+o.Unsent
 	o.mu.Lock()
 	if err := o.mu.err; err != nil {
 		o.mu.Unlock()
 		return err
 	}
-	o.mu.queue = append(o.mu.queue, o.Buf)
-	o.Buf = nil
+	o.mu.queue = append(o.mu.queue, buf)
 	waiting, total := o.pending.add(n)
 	if !o.writing.Load() {
 		o.overSoftSince.Store(0)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -192,4 +193,31 @@ func TestHardLimit(t *testing.T) {
 		}
 		synctest.Wait()
 	})
+}
+
+// P7: Queued output is not overwritten when its buffer is borrowed again, and a short reply does
+// not keep a large buffer alive.
+func TestQueuedOutputOwnsItsMemory(t *testing.T) {
+	o, _, client := newOutput(t)
+	var want []byte
+	for i, size := range []int{100 << 10, 10, 100 << 10, 10} {
+		reply := bytes.Repeat([]byte{'a' + byte(i)}, size)
+		want = append(want, reply...)
+		o.Borrow()
+		o.Buf = append(slices.Grow(o.Buf, 100<<10), reply...)
+		if err := o.Flush(OutputLimit{}, MaxPending); err != nil {
+			t.Fatal(err)
+		}
+	}
+	o.mu.Lock()
+	for _, buf := range o.mu.queue {
+		if cap(buf) > 2*len(buf) {
+			t.Errorf("%d queued bytes keep %d alive", len(buf), cap(buf))
+		}
+	}
+	o.mu.Unlock()
+	got := make([]byte, len(want))
+	if _, err := io.ReadFull(client, got); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("the output is corrupt (error: %v)", err)
+	}
 }
