@@ -135,32 +135,54 @@ func (c *client) applyLimits() {
 	c.in.rd.SetLimits(l)
 }
 
-// serve executes the client's commands until the connection closes.
+// start runs on the goroutine of a new connection.
+func (c *client) start() {
+	c.sock.KeepAlive(c.srv.runtimeConfig().KeepAlive)
+	c.serve()
+}
+
+// serve executes the client's commands until the connection closes or parks. It recovers from
+// panics.
+func (c *client) serve() {
+	parked := false
+	defer func() {
+		c.srv.handlePanic(c.id, &c.lc, recover())
+		if !parked {
+			c.finish()
+		}
+	}()
+	if parked = c.runPipelines(); parked {
+		c.srv.tasks.conns.Go(c.awaitInput)
+	}
+}
+
+// runPipelines implements serve and reports whether the connection has parked.
 //
 // It loads the node's role before checking whether the pipeline may run. When a node steps down, it
 // closes its connections before publishing its new role. Together, these orderings ensure that a
 // command sent to the master is never served by a replica.
-func (c *client) serve() {
-	defer c.finish()
-	c.sock.KeepAlive(c.srv.runtimeConfig().KeepAlive)
+func (c *client) runPipelines() (parked bool) {
 	for {
 		cmds, err := c.in.rd.ReadPipeline()
+		if err != nil && c.park(err) {
+			return true
+		}
 		if c.srv.cfg.Roles != nil {
 			c.state.role = c.srv.cfg.Roles.Role()
 		}
 		if !c.lc.begin(c.srv.tick.Load()) {
-			return
+			return false
 		}
 		if err != nil {
 			c.handleReadError(err)
-			return
+			return false
 		}
 		err = c.runPipeline(cmds)
 		if err == nil && c.info.psync.Load() != nil {
 			c.serveReplica()
 		}
 		if err != nil || c.lc.closing || !c.lc.end(c.srv.tick.Load()) {
-			return
+			return false
 		}
 	}
 }
@@ -213,9 +235,8 @@ func (c *client) runPipeline(cmds []resp.Command) error {
 
 const closeTimeout = time.Second
 
-// finish closes the connection and releases its resources. It also recovers from panics.
+// finish closes the connection and releases its resources.
 func (c *client) finish() {
-	c.srv.handlePanic(c.id, &c.lc, recover())
 	c.pushes.stop()
 	c.out.Drain(closeTimeout)
 	if (c.disconnect || c.lc.is(stateLinger) || c.srv.drain.active.Load()) && c.sock.CloseWrite() {

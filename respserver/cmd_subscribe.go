@@ -25,8 +25,7 @@ func (p *pushes) subscriber(audience pubsub.Audience) *pubsub.Subscriber {
 	if p.sub == nil {
 		var s *pubsub.Subscriber
 		s = p.srv.cfg.Hub.NewSubscriber(audience, func() { p.onOverflow(s) })
-		var spare []pubsub.Message
-		p.start(s.Ready(), func() { spare = p.deliver(s, spare) })
+		p.start(s.Ready(), func() { p.spare.messages = p.deliver(s, p.spare.messages) })
 		p.sub = s
 		p.info.topics.Store(s)
 	}
@@ -52,12 +51,11 @@ func (p *pushes) deliver(s *pubsub.Subscriber, spare []pubsub.Message) []pubsub.
 	}
 	for i := range messages {
 		m := &messages[i]
-		parts := make([]resp.Value, 0, 4)
-		parts = append(parts, resp.BulkString(topicKinds[m.Kind].message))
-		if m.Kind == pubsub.ToPattern {
-			parts = append(parts, resp.BulkString(m.Pattern))
+		if kind := topicKinds[m.Kind].message; m.Kind == pubsub.ToPattern {
+			p.replies.writeMessage(m.Payload, kind, m.Pattern, m.Channel)
+		} else {
+			p.replies.writeMessage(m.Payload, kind, m.Channel)
 		}
-		p.replies.write(resp.Push(append(parts, resp.BulkString(m.Channel), resp.Bulk(m.Payload))...), false)
 	}
 	return messages
 }

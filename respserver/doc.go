@@ -5,7 +5,8 @@
 // # Files
 //
 //   - server.go accepts connections and enforces timeouts. client.go serves one connection, and
-//     lifecycle.go controls when it closes. Package clientconn does the I/O.
+//     lifecycle.go controls when it closes. idle.go releases its memory while it is idle. Package
+//     clientconn does the I/O.
 //   - input.go reads requests. dispatch.go, prechecks.go, segment.go and transaction.go execute
 //     them, using localstate.go for reads. reply.go encodes the replies.
 //   - recorder.go passes each executed command to commandstats.go, slowlog.go and monitor.go.
@@ -41,7 +42,8 @@
 //
 // A connection starts more goroutines on demand: one writes to a slow reader, one delivers
 // published messages, one delivers invalidations, and one reads ahead while a command is blocked.
-// One goroutine per server enforces timeouts.
+// One goroutine per server enforces timeouts. A connection that has been idle for a second parks:
+// its goroutines are replaced by new ones, which have minimal stacks.
 //
 // A connection's reply lock is held while a pipeline executes, so that push messages appear only
 // between pipelines. No other lock is held while calling out of the package.

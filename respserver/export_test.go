@@ -15,3 +15,15 @@ func PortUsers(password string) *acl.Users {
 	}
 	return acl.NewUsers(u)
 }
+
+// ParkIdle tells the idle connections to park without waiting for parkTicks, and returns how many
+// connections have parked.
+func (s *Server) ParkIdle() (parked int) {
+	for _, c := range s.clients() {
+		c.parkIfIdle(s.tick.Load() + parkTicks + 1)
+		if c.lc.is(stateParked) {
+			parked++
+		}
+	}
+	return parked
+}

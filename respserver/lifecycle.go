@@ -17,6 +17,8 @@ const (
 	stateBlocked             // in a command that may block indefinitely, such as WAIT
 	stateLinger              // call Server.linger before closing
 	stateClosed
+	stateParking // the read was interrupted so that the connection can park; see idle.go
+	stateParked  // the connection has parked and received no input since
 )
 
 // lifecycle controls when a connection closes. Other goroutines must close the connection through
@@ -33,7 +35,7 @@ type lifecycle struct {
 	cancel     context.CancelFunc
 	wake       chan wakeup // wakes a blocked command
 	asleep     atomic.Bool // the connection's goroutine is inside the sleep method
-	sleepMu    sync.Mutex  // serializes setAsleep and interruptSleep
+	sleepMu    sync.Mutex  // makes interrupting a read atomic with checking the reason to do so
 
 	// closing is true if the connection will close without running any more commands. It is owned
 	// by the connection's goroutine.
@@ -66,7 +68,11 @@ func (l *lifecycle) is(state uint32) bool { return l.bits.Load()&state != 0 }
 func (l *lifecycle) begin(tick int64) bool {
 	l.lastActive.Store(tick)
 	l.pipelines.Add(1)
-	return l.bits.Or(stateBusy)&(stateClosing|stateClosed) == 0
+	old := l.bits.Or(stateBusy)
+	if old&stateParking != 0 { // input arrived first
+		l.endParking(0)
+	}
+	return old&(stateClosing|stateClosed) == 0
 }
 
 // end marks the connection idle. It returns false if the connection should close now.

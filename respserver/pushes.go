@@ -6,6 +6,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // pushes delivers unsolicited output to a client: Pub/Sub messages, MONITOR lines and
@@ -22,27 +23,60 @@ type pushes struct {
 	checkedUsers *acl.Users         // last user set checked by isAuthorized
 
 	inbox atomic.Pointer[tracking.Inbox] // queued invalidations; nil until needed
-	batch []tracking.Message             // reused buffer for inbox messages
+
+	spare spareQueues
+
+	lastSent atomic.Int64 // tick of the last delivery between pipelines; 0 once idle is broadcast
+	idle     wake.Signal  // tells the delivery goroutines to park; see idle.go
+}
+
+// spareQueues holds delivered messages, whose memory is reused for later ones.
+type spareQueues struct {
+	messages      []pubsub.Message
+	invalidations []tracking.Message
 }
 
 // start launches a goroutine that delivers messages between pipelines. The goroutine calls encode
 // each time the ready channel is signaled and exits when the channel is closed.
 func (p *pushes) start(ready <-chan struct{}, encode func()) {
-	send := func() error {
-		p.replies.mu.Lock()
-		defer p.replies.mu.Unlock()
-		encode()
-		return p.replies.flush()
-	}
 	p.srv.tasks.conns.Go(func() {
 		defer func() { p.srv.handlePanic(p.id, p.lc, recover()) }()
-		for range ready {
-			if send() != nil {
-				p.lc.close()
+		for idle := p.idle.Next(); ; {
+			select {
+			case _, open := <-ready:
+				if !open || !p.send(encode) {
+					return
+				}
+				p.lastSent.Store(p.srv.tick.Load())
+			case <-idle:
+				if p.send(func() { p.dropQueues(encode) }) {
+					p.start(ready, encode) // a new goroutine has a minimal stack
+				}
 				return
 			}
 		}
 	})
+}
+
+// send calls encode under the reply lock and flushes the result. If that fails, it closes the
+// connection and returns false.
+func (p *pushes) send(encode func()) bool {
+	p.replies.mu.Lock()
+	defer p.replies.mu.Unlock()
+	encode()
+	if p.replies.flush() != nil {
+		p.lc.close()
+		return false
+	}
+	return true
+}
+
+// dropQueues releases the two queues that encode alternates between: the spare one, and the one
+// that encode takes in exchange for it.
+func (p *pushes) dropQueues(encode func()) {
+	p.spare = spareQueues{}
+	encode()
+	p.spare = spareQueues{}
 }
 
 // isAuthorized reports whether the current ACL rules let the client receive its messages. If not,

@@ -218,7 +218,7 @@ func (s *Server) admit(ctx context.Context, sock *clientconn.Socket, cluster boo
 		return
 	}
 	if cluster || !s.holdIfDraining(sock) {
-		s.tasks.conns.Go(s.newClient(ctx, sock, cluster).serve)
+		s.tasks.conns.Go(s.newClient(ctx, sock, cluster).start)
 	}
 }
 
@@ -341,6 +341,7 @@ func (s *Server) housekeep(ctx context.Context) {
 		}
 		for _, c := range all {
 			s.enforceTimeouts(c, tick, runtime)
+			c.parkIfIdle(tick)
 		}
 		clear(all)
 		if users := s.users(); users != known {

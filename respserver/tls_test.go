@@ -87,6 +87,7 @@ func TestClientsWithTLSAreServedTheSame(t *testing.T) {
 		"pipelines":          TestPipelineBeforeTheFirstRead,
 		"slow readers":       TestSlowReaders,
 		"idle clients":       TestIdleTimeout,
+		"parking":            TestParkingIsInvisible,
 		"gone while blocked": TestBlockedClientDisconnectWithUnreadInput,
 		"waiting":            TestBlockingCommandTimeoutAndUnblock,
 		"gone while waiting": TestDisconnectedWaiterConsumesNothing,

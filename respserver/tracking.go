@@ -137,14 +137,15 @@ func (p *pushes) sendInvalidations() {
 	if in == nil {
 		return
 	}
-	p.batch = in.Take(p.batch)
-	if len(p.batch) > 0 && !p.isAuthorized() {
+	batch := in.Take(p.spare.invalidations)
+	p.spare.invalidations = batch
+	if len(batch) > 0 && !p.isAuthorized() {
 		return
 	}
-	for i := range p.batch {
+	for i := range batch {
 		// As in Redis, invalidations are sent regardless of the CLIENT REPLY mode and of which
 		// channels the client subscribes to.
-		if v := invalidation(&p.batch[i], p.replies.proto, p.info.subscribed()); v.Kind() != resp.KindNone {
+		if v := invalidation(&batch[i], p.replies.proto, p.info.subscribed()); v.Kind() != resp.KindNone {
 			p.replies.write(v, false)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"syscall"
 	"time"
 
@@ -27,8 +28,8 @@ type Socket struct {
 	secure   bool
 	writeBuf bufferedConn // write buffer underneath TLS; nil if writes to conn may block
 
-	ahead   []byte // buffered by ReadAhead, not yet returned by Read
-	readErr error  // error from ReadAhead; Read returns it after the buffered input
+	ahead   []byte // buffered by ReadAhead or AwaitInput, not yet returned by Read
+	readErr error  // error from either; Read returns it after the buffered input
 }
 
 // wrapper is a connection layered on another one, such as a tls.Conn.
@@ -144,6 +145,20 @@ func (s *Socket) ReadAhead() (closed bool) {
 		}
 	}
 	return false
+}
+
+// AwaitInput blocks until Read would not, without needing a buffer for the input. It must not run
+// concurrently with Read.
+func (s *Socket) AwaitInput() {
+	if len(s.ahead) > 0 {
+		return
+	}
+	first := make([]byte, 1)
+	n, err := s.Read(first)
+	s.ahead = first[:n]
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		s.readErr = err
+	}
 }
 
 // Interrupt makes reads non-blocking until Resume is called. Such a read returns any data that a

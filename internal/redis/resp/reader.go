@@ -63,7 +63,7 @@ const (
 	redisArgs = math.MaxInt32 // Redis's default limits for authenticated clients
 	redisBulk = 512 << 20
 
-	minBuffer        = 1 << 10  // buffer size of an idle or low-traffic connection
+	minBuffer        = 1 << 10  // buffer size of a low-traffic connection
 	maxReusedBuffer  = 64 << 10 // larger buffers are released after one command
 	shrinkAfterReads = 16       // the buffer is halved after this many consecutive small reads
 	maxEmptyReads    = 100      // maximum consecutive reads that return no data and no error
@@ -128,6 +128,15 @@ func (r *Reader) Buffered() int { return r.end - r.start }
 func (r *Reader) Memory() int {
 	const spanSize, argSize = 8, 24
 	return len(r.buf) + spanSize*cap(r.spans) + argSize*cap(r.args)
+}
+
+// Release frees the reader's buffers until the next read, unless they hold input that has not been
+// returned. It invalidates previously returned commands.
+func (r *Reader) Release() {
+	if r.Buffered() == 0 {
+		r.buf, r.spans, r.args, r.cmds = nil, nil, nil, nil
+		r.start, r.end, r.next, r.scanned = 0, 0, 0, 0
+	}
 }
 
 // Usage describes the contents of a Reader's buffer, in bytes.
