@@ -8,14 +8,20 @@ import (
 // Applying changes as a batch is cheaper than applying them individually, because the batch is
 // sorted first and each block is then copied only once.
 
-// batchThreshold is the largest batch size for which it is faster to apply the changes one at a
-// time.
+// batchThreshold is the largest batch size for which it is always faster to apply the changes one
+// at a time.
 const batchThreshold = 16
+
+// few reports whether n changes should be applied one at a time. That is also the case for a larger
+// batch if its changes can be made in place and most of them fall into different blocks.
+func (t *tree) few(n int) bool {
+	return n <= batchThreshold || t.edit.source != nil && n <= min(t.root.n/maxElements, maxPatches)
+}
 
 // AddAll adds copies of the given members and returns how many were new.
 func (s *Set) AddAll(names [][]byte) (added int) {
 	before := s.Len()
-	if len(names) > batchThreshold {
+	if !s.t.few(len(names)) {
 		s.t.mergeAll(names, false)
 		return s.Len() - before
 	}
@@ -28,7 +34,7 @@ func (s *Set) AddAll(names [][]byte) (added int) {
 // DeleteAll removes members and returns how many existed.
 func (s *Set) DeleteAll(names [][]byte) (deleted int) {
 	before := s.Len()
-	if len(names) > batchThreshold {
+	if !s.t.few(len(names)) {
 		s.t.mergeAll(names, true)
 		return before - s.Len()
 	}
@@ -51,7 +57,7 @@ func (t *tree) mergeAll(names [][]byte, remove bool) {
 // of new fields.
 func (h *Hash) SetAll(pairs [][]byte) (added int) {
 	before := h.Len()
-	if len(pairs) <= 2*batchThreshold {
+	if h.t.few(len(pairs) / 2) {
 		for pair := range slices.Chunk(pairs, 2) {
 			h.Set(Field{Name: pair[0], Value: pair[1]})
 		}
@@ -68,7 +74,7 @@ func (h *Hash) SetAll(pairs [][]byte) (added int) {
 // DeleteAll removes fields and returns how many existed.
 func (h *Hash) DeleteAll(names [][]byte) (deleted int) {
 	before := h.Len()
-	if len(names) <= batchThreshold {
+	if h.t.few(len(names)) {
 		for _, name := range names {
 			h.Delete(name)
 		}
@@ -98,10 +104,10 @@ func (z *SortedSet) SetAll(members []Member, permits func(score, old float64, fo
 		}
 		return true
 	}
-	if len(members) <= batchThreshold {
+	if z.t.few(len(members)) {
 		for i := range members {
-			if old, found := z.Score(members[i].Name); set(&members[i], old, found) {
-				z.Set(members[i])
+			if old := z.find(members[i].Name); set(&members[i], old.score(), old.found) {
+				z.set(members[i], old)
 			}
 		}
 		return added, changed
@@ -128,7 +134,7 @@ func (z *SortedSet) SetAll(members []Member, permits func(score, old float64, fo
 // DeleteAll removes members and returns how many existed.
 func (z *SortedSet) DeleteAll(names [][]byte) (deleted int) {
 	before := z.Len()
-	if len(names) <= batchThreshold {
+	if z.t.few(len(names)) {
 		for _, name := range names {
 			z.Delete(name)
 		}
@@ -175,7 +181,7 @@ func (z *SortedSet) replace(l *loader, next func(elem []byte, given []pending) [
 	names.merge()
 	scores.merge()
 	if z.t.root.node == nil {
-		z.names.root, z.names.owner = subtree{}, nil
+		z.names.root = subtree{}
 	}
 }
 
@@ -268,7 +274,7 @@ func (t *tree) mergeBlock(s *subtree, elems []pending) {
 		}
 	}
 	block = append(block, rest...)
-	s.summary, s.block, s.owned = summary{n: n, bytes: len(block)}, block, true
+	s.summary, s.block, s.stamp = summary{n: n, bytes: len(block)}, block, t.stamp
 }
 
 // splitAround returns the parts of a block that sort before and after e. found reports whether the

@@ -18,6 +18,9 @@ const (
 // fits reports whether n elements with the given total packed size fit in one block.
 func fits(n, size int) bool { return n <= 1 || n <= maxElements && size <= maxBytes }
 
+// joinable reports whether adjacent blocks with these totals should be merged.
+func joinable(n, size int) bool { return n <= maxElements*3/4 && size <= maxBytes*3/4 }
+
 // element holds the parts of an element separately, so that each part is copied only once, directly
 // into the block.
 type element [3][]byte
@@ -52,6 +55,33 @@ func (e *element) overlaps(block []byte) bool {
 
 func newBlock(size, spare int) []byte { return slices.Grow([]byte(nil), size+spare)[:size] }
 
+// spliceBlock fills dst with src, in which the bytes in [a, b) are replaced by e, or removed if e
+// is nil. dst must have the resulting size. It may start at the same address as src.
+func spliceBlock(dst, src []byte, a, b int, e *element) []byte {
+	end := len(dst) - (len(src) - b)
+	if unsafe.SliceData(dst) != unsafe.SliceData(src) { //nolint:gosec // addresses are only compared
+		copy(dst, src[:a])
+	}
+	copy(dst[end:], src[b:])
+	if e != nil {
+		e.pack(dst[a:end])
+	}
+	return dst
+}
+
+// MaxRetainCopy is the length of the longest slice that Retain copies.
+const MaxRetainCopy = 2 * maxBytes
+
+// Retain takes a name, value or item returned by any handle, and returns a slice with the same
+// contents that no later change affects. The result is a copy, unless b is longer than
+// MaxRetainCopy. Such an element has a block to itself, which is never modified.
+func Retain(b []byte) []byte {
+	if len(b) > MaxRetainCopy {
+		return b
+	}
+	return slices.Clone(b)
+}
+
 // first returns a block's first element and the rest of the block.
 func first(block []byte) (elem, rest []byte) {
 	n, size := uint64(block[0]), 1
@@ -64,11 +94,38 @@ func first(block []byte) (elem, rest []byte) {
 
 // skip returns the size in bytes of the first n elements of a block.
 func skip(block []byte, n int) int {
-	rest := block
+	at := 0
 	for range n {
-		_, rest = first(rest)
+		at = after(block, at)
 	}
-	return len(block) - len(rest)
+	return at
+}
+
+// after returns the offset that follows the element at the given offset.
+func after(block []byte, at int) int {
+	if n := int(block[at]); n < 0x80 {
+		return at + 1 + n
+	}
+	n := 0
+	for shift := 0; ; shift += 7 { // decode the varint here, so that the function can be inlined
+		b := int(block[at])
+		if at, n = at+1, n|b&0x7f<<shift; b < 0x80 {
+			return at + n
+		}
+	}
+}
+
+// prefetch loads a block into the CPU cache. Walking over its elements would wait for one cache
+// line after another, because each offset depends on the previous one, but these loads overlap. The
+// result only keeps the compiler from removing them.
+//
+//go:noinline
+func prefetch(block []byte) (sum byte) {
+	const cacheLine = 64
+	for i := 0; i < min(len(block), maxBytes); i += cacheLine {
+		sum += block[i]
+	}
+	return sum
 }
 
 // offsets holds the start offsets of a block's elements.
@@ -77,10 +134,10 @@ type offsets [maxElements]uint16
 // read records the offsets of the block's n elements. The offsets fit in 16 bits because a block
 // with several elements is at most maxBytes long.
 func (s *offsets) read(block []byte, n int) {
-	rest := block
-	for i := range n {
-		s[i] = uint16(len(block) - len(rest))
-		_, rest = first(rest)
+	prefetch(block)
+	at := 0
+	for i := range s[:n] {
+		s[i], at = uint16(at), after(block, at)
 	}
 }
 

@@ -1,11 +1,13 @@
 package collection
 
 import (
+	"sync/atomic"
+
 	"github.com/zeebo/xxh3"
 )
 
-// Body holds a collection's contents. It is immutable and safe for concurrent use. The zero Body is
-// empty.
+// Body holds a collection's contents. Unless it has a Tree that is not shared, it is immutable and
+// safe for concurrent use. The zero Body is empty.
 type Body struct {
 	// Block holds the elements if they fit in one block.
 	Block []byte
@@ -15,12 +17,23 @@ type Body struct {
 	Len int
 	// HasTTLs is set if any hash field has a TTL.
 	HasTTLs bool
+
+	// These fields are set by Borrow and Edit.
+	mode         mode
+	privateBlock bool
+	log          *Log
 }
 
 // Tree holds the contents of a multi-block collection.
 type Tree struct {
 	elements subtree
 	named    subtree // for a sorted set, the same elements ordered by name hash
+
+	stamp  stamp // no subtree has a higher stamp
+	shared atomic.Bool
+	// Until the tree is shared, only subtrees with stamps up to floor can be part of a shared tree.
+	floor stamp
+	log   *Log // the log of the edit that returned the tree; nil for other handles
 }
 
 // Size returns the memory used by the elements, in bytes. The result depends only on the contents.
@@ -44,6 +57,17 @@ func (b *Body) Hash(seed uint64) uint64 {
 	return b.Tree.elements.hash
 }
 
+// NextExpiry returns the earliest expire time of a hash's fields, or 0 if there is none.
+func (b *Body) NextExpiry() int64 {
+	if !b.HasTTLs {
+		return 0
+	}
+	if b.Tree == nil {
+		return (&tree{kind: fields}).earliest(b.Block)
+	}
+	return b.Tree.elements.expiry
+}
+
 // Recompute computes the hash from scratch. If memory has been corrupted, the result differs from
 // that of Hash.
 func (b *Body) Recompute(seed uint64) uint64 {
@@ -61,30 +85,46 @@ func (b *Body) Recompute(seed uint64) uint64 {
 
 // open returns a mutable tree backed by b.
 func open(b Body, k kind, seed uint64) tree {
-	t := tree{kind: k, seed: seed}
-	if b.Tree != nil {
-		t.root = b.Tree.elements
-		return t
+	t := tree{kind: k, seed: seed, mode: b.mode, stamp: stamp(0).next()}
+	if b.Tree == nil {
+		t.root = subtree{summary: summary{n: b.Len, bytes: len(b.Block)}, block: b.Block}
+	} else {
+		if b.mode == sharing {
+			b.Tree.Share()
+		}
+		t.root, t.stamp = b.Tree.elements, b.Tree.stamp.next()
 	}
-	t.root = subtree{summary: summary{n: b.Len, bytes: len(b.Block)}, block: b.Block}
+	if b.mode == editing {
+		t.beginEdit(&b)
+	}
 	return t
 }
 
 // seal completes the pending changes and returns the root.
 func (t *tree) seal() subtree {
+	if t.mode == borrowing {
+		panic("collection: Body called on a borrowed handle") //nolint:forbidigo // a bug in the caller
+	}
 	t.finish()
-	t.owner, t.root.owned = nil, false
+	if t.mode == editing {
+		t.endEdit()
+	}
+	t.stamp = t.stamp.next()
 	return t.root
 }
 
 // body completes the pending changes and returns the result.
 func (t *tree) body() Body {
+	stamp, edit := t.stamp, t.edit
 	root := t.seal()
 	b := Body{Len: root.n, HasTTLs: root.expiry != 0}
 	if root.node == nil {
 		b.Block = root.block
 	} else {
-		b.Tree = &Tree{elements: root}
+		b.Tree = &Tree{elements: root, stamp: stamp, floor: edit.floor, log: edit.log}
+		if edit.log == nil {
+			b.Tree.shared.Store(true)
+		}
 	}
 	return b
 }

@@ -8,12 +8,11 @@ import (
 // fill bulk-loads an empty tree with copies of elems, which must be in tree order. It is much
 // cheaper than inserting them one at a time.
 func (t *tree) fill(elems iter.Seq[[]byte]) {
-	t.owner = new(byte)
 	level := t.packBlocks(elems)
 	for len(level) > 1 {
 		var above []subtree
 		for children := range slices.Chunk(level, maxChildren) {
-			s := subtree{sortKey: children[0].sortKey, node: &node{owner: t.owner, children: slices.Clone(children)}}
+			s := subtree{sortKey: children[0].sortKey, stamp: t.stamp, node: &node{children: slices.Clone(children)}}
 			for i := range children {
 				s.add(&children[i].summary)
 			}
@@ -31,7 +30,7 @@ func (t *tree) packBlocks(elems iter.Seq[[]byte]) (blocks []subtree) {
 	n := 0
 	end := func() {
 		elem, _ := first(block)
-		blocks = append(blocks, subtree{summary: t.summarize(block, n), sortKey: t.sortKey(elem), block: append(newBlock(len(block), 0)[:0], block...), owned: true})
+		blocks = append(blocks, subtree{summary: t.summarize(block, n), sortKey: t.sortKey(elem), block: append(newBlock(len(block), 0)[:0], block...), stamp: t.stamp})
 		block, n = block[:0], 0
 	}
 	for elem := range elems {

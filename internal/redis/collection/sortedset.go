@@ -22,7 +22,8 @@ type Member struct {
 
 // SortedSetOf returns a handle to the sorted set stored in b.
 func SortedSetOf(b Body, seed uint64) SortedSet {
-	z := SortedSet{t: open(b, scored, seed), names: tree{kind: named, seed: seed}}
+	z := SortedSet{t: open(b, scored, seed)}
+	z.names = tree{kind: named, seed: seed, stamp: z.t.stamp, mode: z.t.mode, edit: z.t.edit}
 	if b.Tree != nil {
 		z.names.root = b.Tree.named
 	}
@@ -31,9 +32,10 @@ func SortedSetOf(b Body, seed uint64) SortedSet {
 
 // Body completes the pending changes and returns the result.
 func (z *SortedSet) Body() Body {
+	names := z.names.seal()
 	b := z.t.body()
 	if b.Tree != nil {
-		b.Tree.named = z.names.seal()
+		b.Tree.named = names
 	}
 	return b
 }
@@ -41,16 +43,32 @@ func (z *SortedSet) Body() Body {
 // Len returns the number of members.
 func (z *SortedSet) Len() int { return z.t.root.n }
 
+// Size returns the same as the Size method of the set's Body.
+func (z *SortedSet) Size() int64 {
+	if z.t.root.node == nil {
+		return int64(z.t.root.bytes)
+	}
+	return z.t.root.memory() + z.names.root.memory()
+}
+
 func memberOf(elem []byte) Member {
 	return Member{Name: elem[scoreSize:], Score: scoreFromKey(binary.BigEndian.Uint64(elem))}
 }
 
 // location describes where a member is stored or would be inserted.
 type location struct {
-	found    bool
-	sortKey  uint64 // derived from the score
+	found   bool
+	sortKey uint64 // derived from the score
+	// position is the position in the name index. In a set without one, it is the member's rank.
 	position int
-	named    int // position in the name index, if the set has one
+}
+
+// score returns the member's score, or 0 if the member was not found.
+func (s location) score() float64 {
+	if !s.found {
+		return 0
+	}
+	return scoreFromKey(s.sortKey)
 }
 
 func (z *SortedSet) find(name []byte) (s location) {
@@ -65,33 +83,34 @@ func (z *SortedSet) find(name []byte) (s location) {
 		})
 		return s
 	}
-	named, elem := z.names.search(z.names.hash(name), name)
-	if s.named = named; elem != nil {
+	position, elem := z.names.search(z.names.hash(name), name)
+	if s.position = position; elem != nil {
 		s.found, s.sortKey = true, binary.BigEndian.Uint64(elem)
-		s.position, _ = z.t.search(s.sortKey, name)
 	}
 	return s
 }
 
+// rank returns the index of a member that find has found.
+func (z *SortedSet) rank(name []byte, s location) int {
+	if z.t.root.node == nil {
+		return s.position
+	}
+	i, _ := z.t.search(s.sortKey, name)
+	return i
+}
+
 // Score returns the score of a member.
 func (z *SortedSet) Score(name []byte) (score float64, found bool) {
-	if z.t.root.node == nil {
-		if s := z.find(name); s.found {
-			return scoreFromKey(s.sortKey), true
-		}
-		return 0, false
-	}
-	_, elem := z.names.search(z.names.hash(name), name)
-	if elem == nil {
-		return 0, false
-	}
-	return memberOf(elem).Score, true
+	s := z.find(name)
+	return s.score(), s.found
 }
 
 // Rank returns the index of a member.
 func (z *SortedSet) Rank(name []byte) (position int, found bool) {
-	s := z.find(name)
-	return s.position, s.found
+	if s := z.find(name); s.found {
+		return z.rank(name, s), true
+	}
+	return 0, false
 }
 
 // At returns the member at index i, where 0 <= i < Len().
@@ -138,15 +157,26 @@ func (z *SortedSet) Scan(cursor uint64, count int, fn func(m Member)) uint64 {
 // Set sets a member's score, adding a copy of the member if needed. It reports whether the member
 // is new.
 func (z *SortedSet) Set(m Member) (added bool) {
-	old, key := z.find(m.Name), scoreKey(m.Score)
+	old := z.find(m.Name)
+	z.set(m, old)
+	return !old.found
+}
+
+// set is like Set, given the result of find.
+func (z *SortedSet) set(m Member, old location) {
+	key := scoreKey(m.Score)
 	if old.found && old.sortKey == key {
-		return false
+		return
 	}
 	var buf [64]byte
-	after := old.named
+	if len(m.Name) <= maxBytes { // the name may alias a block that changes before the name is stored
+		m.Name = append(buf[:0], m.Name...)
+	}
+	after := old.position
 	if old.found {
-		m.Name = append(buf[:0], m.Name...) // the name may alias the element being removed
-		z.t.change(&z.t.root, old.position, old.position+1, nil)
+		if i := z.rank(m.Name, old); !z.t.patch(i, i+1, nil) {
+			z.t.change(&z.t.root, i, i+1, nil)
+		}
 		after++
 	}
 	var score [scoreSize]byte
@@ -155,18 +185,21 @@ func (z *SortedSet) Set(m Member) (added bool) {
 	i, _ := z.t.search(key, m.Name)
 	z.t.splice(i, i, &e)
 	if z.syncIndex() {
-		z.names.splice(old.named, after, &e)
+		z.names.splice(old.position, after, &e)
 	}
-	return !old.found
 }
 
 // Delete removes a member and reports whether it existed.
 func (z *SortedSet) Delete(name []byte) bool {
 	s := z.find(name)
-	if s.found {
-		z.DeleteRange(s.position, s.position+1)
+	if !s.found {
+		return false
 	}
-	return s.found
+	i := z.rank(name, s)
+	if z.t.splice(i, i+1, nil); z.syncIndex() {
+		z.names.splice(s.position, s.position+1, nil)
+	}
+	return true
 }
 
 // DeleteRange removes the members in [from, to). In a large set, this takes either a few
@@ -181,6 +214,11 @@ func (z *SortedSet) DeleteRange(from, to int) {
 	switch {
 	case z.t.root.node == nil || remaining < z.Len()/many:
 		z.names.root = subtree{} // rebuild the index from the remaining members
+	case z.t.few(removed):
+		for i := from; i < to; i++ {
+			at := z.find(z.At(i).Name).position
+			z.names.splice(at, at+1, nil)
+		}
 	case removed < z.Len()/many:
 		z.reindex(from, removed, true)
 	default:
@@ -219,7 +257,7 @@ func (z *SortedSet) reindex(from, n int, remove bool) {
 // returns true, and the caller must apply the same change to the index.
 func (z *SortedSet) syncIndex() bool {
 	if z.t.root.node == nil {
-		z.names.root, z.names.owner = subtree{}, nil
+		z.names.root = subtree{}
 		return false
 	}
 	if z.names.root.n > 0 {

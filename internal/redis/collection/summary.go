@@ -16,6 +16,23 @@ type summary struct {
 // base is the constant B of the polynomial hash. It is odd, so none of its powers is 0.
 const base = 0x9e3779b97f4a7c15
 
+// baseInverse is the inverse of base modulo 2^64.
+const baseInverse = 0xf1de83e19937733d
+
+// pow returns B^n. n may be negative.
+func pow(n int) uint64 {
+	result, factor := uint64(1), uint64(base)
+	if n < 0 {
+		n, factor = -n, baseInverse
+	}
+	for ; n > 0; n, factor = n/2, factor*factor {
+		if n%2 == 1 {
+			result *= factor
+		}
+	}
+	return result
+}
+
 // add extends s with next, which summarizes the elements that directly follow those of s.
 func (s *summary) add(next *summary) {
 	if s.n == 0 {

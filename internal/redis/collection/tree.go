@@ -13,31 +13,35 @@ type tree struct {
 	kind kind
 	seed uint64
 	root subtree
-	// owner identifies the current batch of changes. Nodes with this owner were created by the
-	// batch and are not shared, so they may be modified in place. owner is nil until the first node
-	// is modified.
-	owner *byte
+	// stamp marks the subtrees that this handle has created since it last returned a Body. Nothing
+	// else refers to them, so any change may modify them in place.
+	stamp stamp
+	mode  mode
+	edit  edit // set only in mode editing
 }
 
 // subtree is either a block or an inner node. Modifying a subtree sets its power field to 0, which
-// marks the hash and expiry fields as stale until finish recomputes them.
+// marks the hash and expiry fields as stale until finish recomputes them. A patch usually updates
+// them instead.
 type subtree struct {
 	summary
 	sortKey uint64 // sort key of the first element; not set for the root
 	block   []byte // nil for an inner node
 	node    *node
-	owned   bool // the block was created by the same batch as its parent node or tree
+	stamp   stamp // describes the memory that block or node points to
 }
 
 // node is an inner node. All its children have the same height.
 type node struct {
-	owner    *byte
 	children []subtree
 }
 
 // splice replaces the elements in [from, to) with e, or removes them if e is nil. It touches only a
 // few blocks, no matter how many elements are removed. e may alias the tree's memory.
 func (t *tree) splice(from, to int, e *element) {
+	if t.patch(from, to, e) {
+		return
+	}
 	if from == to && t.root.isSingleLarge() {
 		t.growRoot()
 	}
@@ -48,15 +52,15 @@ func (t *tree) splice(from, to int, e *element) {
 // change performs a splice within a subtree. The result may be empty, underfull or overfull.
 func (t *tree) change(s *subtree, from, to int, e *element) {
 	if s.node == nil {
-		s.changeBlock(from, to, e)
+		t.changeBlock(s, from, to, e)
 		return
 	}
 	n := t.writable(s)
 	first, before := n.childAt(from)
 	from, to = from-before, to-before
 	if from == to && n.children[first].isSingleLarge() {
-		n.children = slices.Insert(n.children, first+from, subtree{owned: true})
-		n.children[first+from].changeBlock(0, 0, e)
+		n.children = slices.Insert(n.children, first+from, subtree{stamp: t.stamp})
+		t.changeBlock(&n.children[first+from], 0, 0, e)
 		t.rebalance(n, first, first+2)
 		s.recount()
 		return
@@ -90,23 +94,17 @@ func (n *node) childAt(position int) (i, before int) {
 	return i, before
 }
 
-// writable returns s.node, copying the node first if it may be shared.
+// writable returns s.node, copying the node first unless this handle created it.
 func (t *tree) writable(s *subtree) *node {
-	if t.owner == nil {
-		t.owner = new(byte)
-	}
-	if s.node.owner != t.owner {
+	if s.stamp != t.stamp {
 		children := make([]subtree, len(s.node.children), len(s.node.children)+1)
 		copy(children, s.node.children)
-		for i := range children {
-			children[i].owned = false
-		}
-		s.node = &node{owner: t.owner, children: children}
+		s.node, s.stamp = &node{children: children}, t.stamp
 	}
 	return s.node
 }
 
-func (s *subtree) changeBlock(from, to int, e *element) {
+func (t *tree) changeBlock(s *subtree, from, to int, e *element) {
 	a := skip(s.block, from)
 	b := a + skip(s.block[a:], to-from)
 	n, added := s.n-(to-from), 0
@@ -116,7 +114,7 @@ func (s *subtree) changeBlock(from, to int, e *element) {
 	size := len(s.block) - (b - a) + added
 	block := s.block
 	switch {
-	case !s.owned:
+	case s.stamp != t.stamp || s.isSingleLarge(): // see Retain
 		// Keep spare capacity, because a removed element is often reinserted in modified form.
 		block = newBlock(size, min(max(len(block)-size, 0), maxBytes))
 	case size > cap(block): // leave spare capacity, because more changes are likely
@@ -124,13 +122,8 @@ func (s *subtree) changeBlock(from, to int, e *element) {
 	case e != nil && e.overlaps(block):
 		block = newBlock(size, 0)
 	}
-	block = block[:size]
-	copy(block, s.block[:a])
-	copy(block[a+added:], s.block[b:])
-	if e != nil {
-		e.pack(block[a : a+added])
-	}
-	s.summary, s.block, s.owned = summary{n: n, bytes: size}, block, true
+	s.block = spliceBlock(block[:size], s.block, a, b, e)
+	s.summary, s.stamp = summary{n: n, bytes: size}, t.stamp
 }
 
 // isSingleLarge reports whether the subtree is a block holding one large element. Such a block is
@@ -163,23 +156,18 @@ func (t *tree) rebalanceRoot() {
 		t.growRoot()
 	}
 	for t.root.node != nil && len(t.root.node.children) == 1 {
-		n := t.root.node
-		t.root = n.children[0]
-		t.root.owned = t.root.owned && n.owner == t.owner
+		t.root = t.root.node.children[0]
 	}
 	if t.root.node == nil || !fits(t.root.n, t.root.bytes) {
 		return
 	}
 	block := newBlock(t.root.bytes, 0)[:0]
 	t.root.blocks(func(part []byte, _ int) { block = append(block, part...) })
-	t.root = subtree{summary: summary{n: t.root.n, bytes: t.root.bytes}, block: block, owned: true}
+	t.root = subtree{summary: summary{n: t.root.n, bytes: t.root.bytes}, block: block, stamp: t.stamp}
 }
 
 func (t *tree) growRoot() {
-	if t.owner == nil {
-		t.owner = new(byte)
-	}
-	t.root = subtree{node: &node{owner: t.owner, children: append(make([]subtree, 0, 2), t.root)}}
+	t.root = subtree{stamp: t.stamp, node: &node{children: append(make([]subtree, 0, 2), t.root)}}
 	t.rebalance(t.root.node, 0, 1)
 	t.root.recount()
 }
@@ -209,9 +197,10 @@ func (t *tree) rebalance(n *node, from, to int) {
 
 // split removes and returns the second half of a subtree.
 func (t *tree) split(s *subtree) (half subtree) {
+	half.stamp = t.stamp
 	if s.node != nil {
 		middle := len(s.node.children) / 2
-		half.node = &node{owner: t.owner, children: slices.Clone(s.node.children[middle:])}
+		half.node = &node{children: slices.Clone(s.node.children[middle:])}
 		s.node.children = slices.Clone(s.node.children[:middle])
 		s.recount()
 		half.recount()
@@ -222,8 +211,8 @@ func (t *tree) split(s *subtree) (half subtree) {
 		at += skip(s.block[at:], 1)
 		left++
 	}
-	half = subtree{summary: summary{n: s.n - left, bytes: s.bytes - at}, block: slices.Clone(s.block[at:]), owned: true}
-	s.summary, s.block = summary{n: left, bytes: at}, slices.Clone(s.block[:at])
+	half.summary, half.block = summary{n: s.n - left, bytes: s.bytes - at}, slices.Clone(s.block[at:])
+	s.summary, s.block, s.stamp = summary{n: left, bytes: at}, slices.Clone(s.block[:at]), t.stamp
 	return half
 }
 
@@ -231,11 +220,11 @@ func (t *tree) split(s *subtree) (half subtree) {
 // reports whether they were merged.
 func (t *tree) join(a, b *subtree) bool {
 	if a.node == nil {
-		if a.n+b.n > maxElements*3/4 || a.bytes+b.bytes > maxBytes*3/4 {
+		if !joinable(a.n+b.n, a.bytes+b.bytes) {
 			return false
 		}
 		a.summary = summary{n: a.n + b.n, bytes: a.bytes + b.bytes}
-		a.block, a.owned = slices.Concat(a.block, b.block), true
+		a.block, a.stamp = slices.Concat(a.block, b.block), t.stamp
 		return true
 	}
 	if len(a.node.children)+len(b.node.children) > maxChildren*3/4 {
@@ -253,7 +242,12 @@ func (t *tree) finish() {
 		t.finishSubtree(&t.root)
 		return
 	}
-	t.root.trim()
+	switch {
+	case t.root.stamp.patched(): // a rollback would overwrite the block
+		t.root.block, t.root.stamp = slices.Clone(t.root.block), t.stamp
+	case !t.edit.privateBlock:
+		t.trim(&t.root)
+	}
 	t.root.expiry = t.earliest(t.root.block)
 }
 
@@ -262,21 +256,24 @@ func (t *tree) finishSubtree(s *subtree) {
 		return
 	}
 	if s.node == nil {
-		s.trim()
+		t.trim(s)
 		s.summary = t.summarize(s.block, s.n)
 		return
 	}
-	s.summary = summary{}
+	var sum summary
 	for i := range s.node.children {
 		child := &s.node.children[i]
-		t.finishSubtree(child)
-		s.add(&child.summary)
+		if child.power == 0 {
+			t.finishSubtree(child)
+		}
+		sum.add(&child.summary)
 	}
+	s.summary = sum
 }
 
 // trim releases the spare capacity left over from changes.
-func (s *subtree) trim() {
-	if s.owned && cap(s.block)-len(s.block) > len(s.block)/8 {
+func (t *tree) trim(s *subtree) {
+	if s.stamp == t.stamp && cap(s.block)-len(s.block) > len(s.block)/8 {
 		s.block = slices.Clone(s.block)
 	}
 }
@@ -296,10 +293,15 @@ func (s *subtree) blocks(fn func(block []byte, n int)) {
 func (t *tree) search(key uint64, name []byte) (position int, found []byte) {
 	s := &t.root
 	for s.node != nil {
-		children := s.node.children
-		i := t.childFor(s.node, key, name)
-		for j := range i {
-			position += children[j].n
+		// A linear scan is faster than a binary search, because the counts must be read anyway.
+		children, i := s.node.children, 0
+		for ; i+1 < len(children) && children[i+1].sortKey < key; i++ {
+			position += children[i].n
+		}
+		if i+1 < len(children) && children[i+1].sortKey == key {
+			for last := t.childFor(s.node, key, name); i < last; i++ {
+				position += children[i].n
+			}
 		}
 		s = &children[i]
 	}
@@ -413,7 +415,7 @@ func (t *tree) pruneIn(s *subtree, descend func(s *summary) bool, remove func(el
 		return
 	}
 	if s.node == nil {
-		s.pruneBlock(remove)
+		t.pruneBlock(s, remove)
 		return
 	}
 	n := t.writable(s)
@@ -425,7 +427,7 @@ func (t *tree) pruneIn(s *subtree, descend func(s *summary) bool, remove func(el
 	s.recount()
 }
 
-func (s *subtree) pruneBlock(remove func(elem []byte) bool) {
+func (t *tree) pruneBlock(s *subtree, remove func(elem []byte) bool) {
 	var kept []byte
 	n, from := s.n, 0 // from is the offset of the first element not yet copied to the new block
 	for rest := s.block; len(rest) > 0; {
@@ -441,6 +443,6 @@ func (s *subtree) pruneBlock(remove func(elem []byte) bool) {
 	}
 	if n < s.n {
 		kept = append(kept, s.block[from:]...)
-		s.summary, s.block, s.owned = summary{n: n, bytes: len(kept)}, kept, true
+		s.summary, s.block, s.stamp = summary{n: n, bytes: len(kept)}, kept, t.stamp
 	}
 }
