@@ -15,7 +15,8 @@ import (
 
 // laterSetup creates the keys that exist at the target time, in database 0.
 const laterSetup = "set s 5 pxat 90000; set s2 5; hset h f 1 g 2; hpexpireat h 90000 fields 1 f; rpush l a b; rpush l2 c; " +
-	"sadd t a b; sadd t2 c; zadd z 1 a 2 b; geoadd g 1 1 a; pfadd p a; pfadd p2 b"
+	"sadd t a b; sadd t2 c; zadd z 1 a 2 b; geoadd g 1 1 a; pfadd p a; pfadd p2 b; " +
+	"pexpireat l2 90000; pexpireat t2 90000; pexpireat z 90000"
 
 // laterCommands has at least one call of every write command that takes keys. Each call is followed
 // by "->" and the keys that it causes to be withheld, if any.
@@ -45,7 +46,7 @@ bzpopmin z 0 -> z; bzpopmax z 0 -> z; bzmpop 0 1 z min -> z
 zrangestore z g 0 -1 -> z; zunionstore z 1 g -> z; zinterstore z 1 g -> z; zdiffstore z 1 g -> z
 geoadd g 2 2 a -> g; geosearchstore z g fromlonlat 1 1 byradius 1 km -> z
 georadius g 1 1 1 km store z -> z; georadiusbymember g a 1 km storedist z -> z
-expire l 999 ->; expire t 999 ->; expire z 999 ->
+expire l2 999 ->; expire t2 999 ->; expire z 999 ->
 pfadd p x -> p; pfmerge p p2 -> p
 flushdb -> g h l l2 p p2 s s2 t t2 z; swapdb 0 1 -> g h l l2 p p2 s s2 t t2 z`
 

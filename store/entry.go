@@ -58,12 +58,15 @@ func (e *Entry) Key() string { return e.keyString() }
 
 // Value returns the value, which is immutable. A value of up to MaxCopied bytes is copied, and the
 // copy is charged as work, so a command that reads many values must check Meter.Left as it goes.
-func (e *Entry) Value() Value {
+func (e *Entry) Value() Value { return e.unshared().shared() }
+
+// unshared is like Value, but a multi-block collection may still be changed in place.
+func (e *Entry) unshared() Value {
 	if e.pruned != nil {
 		return *e.pruned
 	}
 	e.meter.Spend(int64(e.value.size))
-	return e.keys.export(e.value)
+	return e.keys.copyOut(nil, e.value)
 }
 
 // borrow returns the value without copying it; see storage.borrow.

@@ -69,6 +69,9 @@ func (tx *Tx) flushJournals() {
 	if len(tx.changes) == 0 {
 		return
 	}
+	for i := range tx.changes {
+		tx.changes[i].After.Value.tree.Share()
+	}
 	for i, j := range tx.store.journals {
 		if i > 0 {
 			tx.changes = slices.Clone(tx.changes)
@@ -100,12 +103,14 @@ func (tx *Tx) journalChange(e entry, before, after *state) {
 	}
 	if after != nil {
 		c.After = e.keys.content(after, c.Kind == ChangedKey)
-		if tx.merge(e, &c) {
-			return
-		}
+	}
+	// A removal is merged only if an edit may have overwritten the earlier change's After value.
+	if (after != nil || e.keys.borrow(before.value).editable()) && tx.merge(e, &c) {
+		return
 	}
 	if before != nil && (after != nil || before.value.onHeap()) {
 		c.Before = e.keys.content(before, c.Kind == ChangedKey)
+		c.Before.Value.tree.Share()
 	}
 	if c.DB, c.Key = tx.db, e.keyString(); tx.store.dbs[c.DB].keys != e.keys {
 		c.DB = slices.IndexFunc(tx.store.dbs, func(d database) bool { return d.keys == e.keys })
@@ -119,6 +124,12 @@ func (tx *Tx) journalChange(e entry, before, after *state) {
 	tx.changes = append(tx.changes, c)
 }
 
+// willMerge reports whether the next change to the entry's value will be merged into an earlier one.
+func (tx *Tx) willMerge(e entry) bool {
+	at, ok := tx.merges.last[e]
+	return ok && tx.changes[at].Kind == ChangedKey
+}
+
 // merge folds c into the entry's last change if possible, and reports whether it did.
 func (tx *Tx) merge(e entry, c *Change) bool {
 	m := &tx.merges
@@ -126,7 +137,7 @@ func (tx *Tx) merge(e entry, c *Change) bool {
 	if !ok {
 		return false
 	}
-	if tx.changes[at].Kind == ChangedTTL && c.Kind != ChangedTTL {
+	if c.Kind == ChangedKey && !tx.willMerge(e) {
 		delete(m.last, e) // later changes must not overtake c
 		return false
 	}
@@ -151,7 +162,7 @@ func (tx *Tx) unmerge(n int) {
 func (s *storage) content(st *state, withValue bool) Content {
 	c := Content{ExpireTime: st.expireTime}
 	if withValue {
-		c.Value = s.export(st.value)
+		c.Value = s.copyOut(nil, st.value)
 	}
 	return c
 }

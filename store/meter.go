@@ -85,8 +85,11 @@ const (
 	// KeyWork is the cost of setting a key, and LookupWork the cost of looking one up.
 	KeyWork    = 1000
 	LookupWork = 100
+	// ChangeWork is the cost of writing, or finding and removing, one element of a collection.
+	ChangeWork = 1000
 
-	// treeWork is the cost of the blocks and nodes copied by a change to a large collection.
+	// treeWork is the cost of copying the path to a block of a large collection, which is necessary
+	// when the collection is shared.
 	treeWork = 4 << 10
 
 	fieldWork        = 20        // per field, to rebuild a hash in which most fields have expired

@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
-	"github.com/holdfast/holdfast/internal/redis/collection"
 )
 
 // maxExpiredPerView limits the number of expired keys that one View reports. It is roughly the
@@ -159,29 +158,3 @@ func (s *Store) dropPruned(e entry) {
 
 // Used returns the total size of all keys and values in bytes, including any changes made so far.
 func (r *Reader) Used() int64 { return r.store.total.total }
-
-// Hash returns a handle to the hash in e, or to an empty hash if e is nil. e must hold a hash. The
-// handle remains valid after the lock is released.
-func (r *Reader) Hash(e *Entry) collection.Hash {
-	return collection.HashOf(e.body(), r.store.seeds.value)
-}
-
-// List is like Hash, but for a list.
-func (r *Reader) List(e *Entry) collection.List {
-	return collection.ListOf(e.body(), r.store.seeds.value)
-}
-
-// Set is like Hash, but for a set.
-func (r *Reader) Set(e *Entry) collection.Set { return collection.SetOf(e.body(), r.store.seeds.value) }
-
-// SortedSet is like Hash, but for a sorted set.
-func (r *Reader) SortedSet(e *Entry) collection.SortedSet {
-	return collection.SortedSetOf(e.body(), r.store.seeds.value)
-}
-
-func (e *Entry) body() (b collection.Body) {
-	if e != nil {
-		b = e.Value().Body()
-	}
-	return b
-}

@@ -3,7 +3,8 @@ package store
 // A script can run much longer than a command, so its work limit does not bound its memory usage.
 // This file tracks the memory that is retained for a script's changes until the script finishes:
 // new values, undo records, journal records and events. Old values are not counted, because they
-// were already in memory. Like the amount of work charged, the total is the same on every node.
+// were already in memory, and neither is the log of in-place changes, which has a fixed maximum
+// size of about 1 MiB. Like the work charged, the total is the same on every node.
 
 // Nominal sizes in bytes. They allow for the spare capacity of the slices that hold the records.
 const (
@@ -18,11 +19,23 @@ const (
 // more expensive insertions and removals in the middle.
 const listEndWork = 10_000
 
+// typicalBlock estimates the size in bytes of a block of a large collection from its contents.
+func (v *Value) typicalBlock() int64 {
+	const elements, limit = 48, 3000 // blocks are about three quarters full
+	size := v.memory() / int64(v.elements) * elements
+	if v.typ == TypeSortedSet {
+		size /= 2 // each member is stored twice
+	}
+	return min(size, limit)
+}
+
 // heldMemory tracks the memory held by scripts during one Update.
 type heldMemory struct {
 	active bool  // the running command has nested commands; see Tx.BeginNested
 	bytes  int64 // total size of the values, keys and messages held
 	values map[entry]heldValue
+	// changes is the number of changes that SpendChanges has charged to the nested command.
+	changes int64
 }
 
 // heldValue divides the size of an entry's current value into an owned and a shared part.
@@ -34,6 +47,12 @@ type heldValue struct {
 // HeldBytes returns the memory held by the changes that scripts have made in this Update.
 func (tx *Tx) HeldBytes() int64 {
 	return tx.held.bytes + recordBytes*int64(len(tx.undo.changes)) + eventBytes*int64(len(tx.events))
+}
+
+// SpendChanges charges for changing n individual elements of a collection.
+func (tx *Tx) SpendChanges(n int) {
+	tx.work += ChangeWork * int64(n)
+	tx.held.changes += int64(n)
 }
 
 // hold accounts for memory that stays allocated until the Update returns.
@@ -51,8 +70,9 @@ func (tx *Tx) holdNew(e entry, v Value) {
 }
 
 // holdChanged accounts for a value derived from the entry's current value. Modifying a large
-// collection copies only some of its blocks. The number of bytes copied is estimated from the
-// command's work.
+// collection copies at most some of its blocks. Whether it does depends on the node, so the
+// estimate assumes that it does: a byte for each unit of the command's work, but at least a block
+// for each element that was changed individually.
 func (tx *Tx) holdChanged(e entry, v Value) {
 	if !tx.held.active {
 		return
@@ -67,6 +87,8 @@ func (tx *Tx) holdChanged(e entry, v Value) {
 		copied := tx.work - tx.started
 		if v.typ == TypeList && v.elements != old.elements && copied < listEndWork {
 			copied = 0 // pushes and pops keep rewriting the same blocks
+		} else {
+			copied += max(tx.held.changes, 1) * max(old.typicalBlock()-ChangeWork, 0)
 		}
 		shared = max(shared-max(before-v.memory(), 0)-copied, 0)
 	}

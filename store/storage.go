@@ -83,7 +83,11 @@ func (s *storage) borrow(stored storedValue) Value {
 // export returns a value that remains valid and unchanged indefinitely.
 func (s *storage) export(stored storedValue) Value { return s.exportTo(nil, stored) }
 
-func (s *storage) exportTo(b *buffer, stored storedValue) Value {
+func (s *storage) exportTo(b *buffer, stored storedValue) Value { return s.copyOut(b, stored).shared() }
+
+// copyOut returns a value that does not alias a slab. If it is a multi-block collection, it may
+// still be changed in place.
+func (s *storage) copyOut(b *buffer, stored storedValue) Value {
 	v := s.borrow(stored)
 	if stored.size > 0 {
 		v.data = &b.clone(v.Bytes())[0]

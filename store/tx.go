@@ -35,8 +35,8 @@ const maxRetainedEvents = 1024
 
 // close releases the memory used during the Update. The events stay valid for the caller.
 func (tx *Tx) close() {
+	tx.commit() // first, so that sharing the journaled trees need not allow for a rollback
 	tx.flushJournals()
-	tx.commit()
 	tx.dropHandles()
 	tx.held, tx.merges = heldMemory{}, merges{}
 	if cap(tx.events) > maxRetainedEvents {
@@ -61,7 +61,7 @@ func (tx *Tx) Begin(db int) {
 // BeginNested starts a command within the current one, with database db selected. Subsequent
 // changes get a new version. Undo reverts them together with the rest of the outer command.
 func (tx *Tx) BeginNested(db int) {
-	tx.op, tx.db, tx.held.active = 0, db, true
+	tx.op, tx.db, tx.held.active, tx.held.changes = 0, db, true, 0
 	tx.version()
 }
 
@@ -96,11 +96,11 @@ func (tx *Tx) SetString(key, b []byte, expireTime int64) *Entry {
 // Move moves the entry's value and TTL to the given key in database db, overwriting any existing
 // key. Unlike Delete followed by Set, it does not count a large value as new memory.
 func (tx *Tx) Move(e *Entry, db int, key []byte) {
-	selected := tx.db
+	selected, v := tx.db, e.Value()
 	tx.remove(e.entry)
 	tx.hold(int(e.value.size))
 	tx.db = db
-	moved := tx.set(key, e.borrow().clipped(), e.expireTime)
+	moved := tx.set(key, v, e.expireTime)
 	delete(tx.held.values, moved)
 	tx.db = selected
 }
@@ -166,7 +166,7 @@ func (tx *Tx) replace(e entry, v Value) {
 		return
 	}
 	tx.holdChanged(e, v)
-	tx.work += v.storeWork()
+	tx.work += tx.replaceWork(e, v)
 	st := e.state
 	st.value, st.sum, st.version = e.keys.put(v), v.sum(tx.store.seeds.value), tx.version()
 	tx.assign(e, st)
@@ -342,9 +342,8 @@ func (tx *Tx) expire(db int, e entry) entry {
 		tx.notify(ClassExpired, "expired", db, e.key())
 		return entry{}
 	}
-	all := e.keys.export(e.value)
-	rest := all.withoutExpired(tx.now, tx.store.seeds.value)
-	tx.work += expiryWork(all, rest)
+	rest := tx.editExpired(e)
+	tx.work += expiryWork(e.keys.borrow(e.value), rest)
 	tx.replace(e, rest)
 	tx.notify(ClassHash, "hexpired", db, e.key())
 	if e.linked {

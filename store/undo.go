@@ -1,10 +1,15 @@
 package store
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+)
 
 // undo is the undo log of a command.
 type undo struct {
 	changes []change // oldest first
+	edits   collection.Log
 	start   Savepoint
 	// These fields hold the value of len(changes) when the databases and the system state,
 	// respectively, were last saved. Each needs to be saved only once between two savepoints.
@@ -91,6 +96,7 @@ func (u *undo) saveDatabases(dbs []database) bool {
 // commit frees what the command's changes displaced, and empties the undo log.
 func (tx *Tx) commit() {
 	u := &tx.undo
+	u.edits.Reset()
 	if len(u.changes) == 0 {
 		return
 	}
@@ -123,6 +129,7 @@ type Savepoint struct {
 	changes, events, recorded, merged int
 	held                              int64
 	ops, op, rng                      uint64
+	edits                             collection.Savepoint
 }
 
 // Savepoint returns a savepoint for the current state. The savepoint is valid until the command
@@ -131,13 +138,14 @@ func (tx *Tx) Savepoint() Savepoint {
 	tx.undo.last, tx.undo.ops = len(tx.undo.changes), tx.store.sys.Ops
 	return Savepoint{
 		changes: tx.undo.last, events: len(tx.events), recorded: len(tx.changes), merged: len(tx.merges.overwritten),
-		held: tx.held.bytes, ops: tx.store.sys.Ops, op: tx.op, rng: tx.rng,
+		held: tx.held.bytes, ops: tx.store.sys.Ops, op: tx.op, rng: tx.rng, edits: tx.undo.edits.Savepoint(),
 	}
 }
 
 // UndoTo reverts every change and event since the savepoint.
 func (tx *Tx) UndoTo(p Savepoint) {
 	u := &tx.undo
+	u.edits.Rollback(p.edits)
 	for i := len(u.changes) - 1; i >= p.changes; i-- {
 		tx.revert(&u.changes[i])
 	}

@@ -26,7 +26,8 @@ var typeNames = [...]string{"none", "string", "hash", "list", "set", "zset"}
 // String returns the name of the type as reported by TYPE.
 func (t Type) String() string { return typeNames[t] }
 
-// Value is the immutable value of a key. Copies share memory. The zero Value has TypeNone.
+// Value is the value of a key. Every Value that the store returns is immutable. Copies share
+// memory. The zero Value has TypeNone.
 type Value struct {
 	// data points to the bytes of a string or a single-block collection. The capacity exceeds the
 	// size only inside an Entry, where Append uses the spare bytes; a value is clipped when it
@@ -110,8 +111,8 @@ func (v Value) nextFieldExpiry() int64 {
 	if !v.hasTTLs {
 		return 0
 	}
-	h := collection.HashOf(v.Body(), 0)
-	return h.NextExpiry()
+	b := v.Body()
+	return b.NextExpiry()
 }
 
 // withoutExpired returns a copy of the hash that omits the fields that have expired by now.
