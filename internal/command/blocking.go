@@ -123,5 +123,5 @@ func popMemberWithKey(tx *store.Tx, op mpopOp) resp.Value {
 	if err != nil || key == nil {
 		return errOr(err, resp.NullArray)
 	}
-	return resp.Array(append([]resp.Value{resp.Bulk(clone(key))}, memberPairs(resp.KindArray, popped.n, popped.all()).Elems()...)...)
+	return resp.Array(append([]resp.Value{resp.Bulk(clone(key))}, popped.pairs(resp.KindArray).Elems()...)...)
 }

@@ -112,7 +112,9 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 		return reply
 	case do.Apply != nil:
 		first := len(tx.Events())
-		reply = do.Apply(tx, c.Args)
+		if reply = do.Apply(tx, c.Args); tx.HasUnfinishedEdit() {
+			panic("command: a collection was edited but not stored") //nolint:forbidigo // a bug; the caller undoes the edit
+		}
 		events := tx.Events()
 		o.Applied(c, events[min(first, len(events)):])
 		// Charge for all added data. A copied value may share memory with the original for now, but

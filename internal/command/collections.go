@@ -1,6 +1,9 @@
 package command
 
 import (
+	"iter"
+	"slices"
+
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
@@ -8,7 +11,6 @@ import (
 
 // Work charged for collection elements. See store.Meter.
 const (
-	changeWork = 2000 // writing, or finding and removing, a single element
 	manyWork   = 400  // changing one element as part of a batch
 	blockWork  = 2500 // copying one block during a batch
 	readWork   = 50   // reading an element sequentially
@@ -16,9 +18,21 @@ const (
 	valueWork  = 200  // building the reply for an element, including its memory
 )
 
-// changesWork returns the cost of making n changes in one batch to the collection in e, or to a new
+// fewChanges is the largest number of changes that are charged as if they were made one at a time.
+const fewChanges = 32
+
+// spendChanges charges for making n changes to the collection in e, which may be nil.
+func spendChanges(tx *store.Tx, e *store.Entry, n int) {
+	if n <= fewChanges && e != nil && e.Len() > blockElements {
+		tx.SpendChanges(n)
+	} else {
+		tx.Spend(batchWork(e, n))
+	}
+}
+
+// batchWork returns the cost of making n changes in one batch to the collection in e, or to a new
 // collection if e is nil. A batch copies each block at most once.
-func changesWork(e *store.Entry, n int) int64 {
+func batchWork(e *store.Entry, n int) int64 {
 	blocks := 0
 	if e != nil && e.Len() > blockElements {
 		blocks = e.Len()/(blockElements/2) + int(e.Size()/blockBytes)
@@ -57,6 +71,98 @@ func eachName(r *store.Reader, names [][]byte, reply func(name []byte) resp.Valu
 		}
 	}
 	return resp.Array(list...)
+}
+
+// A reply that shares a large collection forces later changes to copy the collection's blocks. A
+// short reply is therefore built from copies of the elements, and only a long one shares them.
+const (
+	maxCopiedElements = 128
+	maxCopiedBytes    = 16 << 10 // for a range of elements
+)
+
+// retain is like collection.Retain and charges for the copy.
+func retain(r *store.Reader, b []byte) []byte {
+	if len(b) <= collection.MaxRetainCopy {
+		r.Spend(int64(len(b)))
+	}
+	return collection.Retain(b)
+}
+
+// picker opens a collection for a reply that contains individually selected elements.
+type picker struct {
+	r      *store.Reader
+	e      *store.Entry
+	copies bool // the handle is borrowed, so the reply must contain copies
+}
+
+// pick returns a picker for a reply with about n elements of the collection in e, which may be nil.
+func pick(r *store.Reader, e *store.Entry, n int64) picker {
+	return picker{r: r, e: e, copies: n <= maxCopiedElements}
+}
+
+func (p picker) hash() collection.Hash {
+	if p.copies {
+		return p.r.Borrow(p.e).Hash()
+	}
+	return p.r.Hash(p.e)
+}
+
+func (p picker) set() collection.Set {
+	if p.copies {
+		return p.r.Borrow(p.e).Set()
+	}
+	return p.r.Set(p.e)
+}
+
+func (p picker) sortedSet() collection.SortedSet {
+	if p.copies {
+		return p.r.Borrow(p.e).SortedSet()
+	}
+	return p.r.SortedSet(p.e)
+}
+
+// bulk returns a name or value from the picker's handle as a reply.
+func (p picker) bulk(b []byte) resp.Value {
+	if p.copies {
+		b = retain(p.r, b)
+	}
+	return bulkBytes(b)
+}
+
+// array returns an aggregate reply of the n values that seq builds from the picker's handle. If the
+// handle is borrowed, seq runs before array returns.
+func (p picker) array(kind resp.Kind, n int, seq iter.Seq[resp.Value]) resp.Value {
+	if p.copies {
+		seq = slices.Values(slices.AppendSeq(make([]resp.Value, 0, n), seq))
+	}
+	return resp.Lazy(kind, n, seq)
+}
+
+// copyRange returns copies of the first n elements from a borrowed handle. bytes returns the part
+// of an element that aliases the collection. ok is false if the elements are too many or too large.
+func copyRange[T any](r *store.Reader, all iter.Seq[T], n int, bytes func(*T) *[]byte) (copies iter.Seq[T], ok bool) {
+	if n > maxCopiedElements {
+		return nil, false
+	}
+	list, size := make([]T, 0, n), 0
+	for elem := range all {
+		if len(list) == n {
+			break
+		}
+		list = append(list, elem)
+		size += len(*bytes(&list[len(list)-1]))
+	}
+	if r.Spend(readWork * int64(n)); size > maxCopiedBytes {
+		return nil, false
+	}
+	r.Spend(int64(size))
+	buf := make([]byte, 0, size)
+	for i := range list {
+		b, at := bytes(&list[i]), len(buf)
+		buf = append(buf, *b...)
+		*b = buf[at:len(buf):len(buf)]
+	}
+	return slices.Values(list), true
 }
 
 func lengthOf(t store.Type) func(r *store.Reader, key []byte) resp.Value {

@@ -115,7 +115,7 @@ func geoOf(missing resp.Value, format func(p geohash.Point) resp.Value) func(r *
 		if err != nil {
 			return resp.Err(err)
 		}
-		z := r.SortedSet(e)
+		z := r.Borrow(e).SortedSet()
 		return eachName(r, op.names, func(name []byte) resp.Value {
 			if score, found := z.Score(name); found {
 				return format(pointOf(score))
@@ -162,7 +162,7 @@ func geoDist(r *store.Reader, op geoDistOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	z := r.SortedSet(e)
+	z := r.Borrow(e).SortedSet()
 	from, foundFrom := z.Score(op.from)
 	to, foundTo := z.Score(op.to)
 	if !foundFrom || !foundTo {

@@ -59,7 +59,7 @@ func hashReads() []*Spec {
 		{
 			Name: "hget", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.0.0", Complexity: "O(1)",
 			Summary: "Returns the value of a hash field.", Syntax: "key field",
-			Do: Reads(parseNames, ofField(valueOf)),
+			Do: Reads(parseNames, hget),
 		},
 		{
 			Name: "hmget", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.0.0", Complexity: perField,
@@ -106,10 +106,10 @@ func hset(tx *store.Tx, op fieldsOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	if tx.Spend(changesWork(e, len(op.pairs)/2)); tx.Left() < 0 {
+	if spendChanges(tx, e, len(op.pairs)/2); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
-	h := tx.Hash(e)
+	h := tx.Edit(e).Hash()
 	added := h.SetAll(op.pairs)
 	storeCollection(tx, e, op.key, store.TypeHash, h.Body(), "hset")
 	return resp.Int(int64(added))
@@ -120,10 +120,10 @@ func hdel(tx *store.Tx, op namesOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	if tx.Spend(changesWork(e, len(op.names))); tx.Left() < 0 {
+	if spendChanges(tx, e, len(op.names)); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
-	h := tx.Hash(e)
+	h := tx.Edit(e).Hash()
 	removed := h.DeleteAll(op.names)
 	if removed > 0 {
 		storeCollection(tx, e, op.key, store.TypeHash, h.Body(), "hdel")
@@ -136,7 +136,7 @@ func hsetnx(tx *store.Tx, op fieldsOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	h := tx.Hash(e)
+	h := tx.Borrow(e).Hash()
 	if _, found := h.Get(op.pairs[0]); found {
 		return resp.Zero
 	}
@@ -144,22 +144,35 @@ func hsetnx(tx *store.Tx, op fieldsOp) resp.Value {
 }
 
 // ofField returns a handler that computes its reply from one hash field, which may not exist.
+// The reply must not alias the field.
 func ofField(reply func(f collection.Field, found bool) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
 	return func(r *store.Reader, op namesOp) resp.Value {
 		e, err := find(r, op.key, store.TypeHash)
 		if err != nil {
 			return resp.Err(err)
 		}
-		h := r.Hash(e)
+		h := r.Borrow(e).Hash()
 		return reply(h.Get(op.names[0]))
 	}
 }
 
-func valueOf(f collection.Field, found bool) resp.Value {
+func hget(r *store.Reader, op namesOp) resp.Value {
+	e, err := find(r, op.key, store.TypeHash)
+	if err != nil {
+		return resp.Err(err)
+	}
+	from := pick(r, e, 1)
+	h := from.hash()
+	return valueOf(from, &h, op.names[0])
+}
+
+// valueOf returns a field's value as a reply, or null. h must have been opened by from.
+func valueOf(from picker, h *collection.Hash, name []byte) resp.Value {
+	f, found := h.Get(name)
 	if !found {
 		return resp.Null
 	}
-	return bulkBytes(f.Value)
+	return from.bulk(f.Value)
 }
 
 func hmget(r *store.Reader, op namesOp) resp.Value {
@@ -167,8 +180,9 @@ func hmget(r *store.Reader, op namesOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	h := r.Hash(e)
-	return eachName(r, op.names, func(name []byte) resp.Value { return valueOf(h.Get(name)) })
+	from := pick(r, e, int64(len(op.names)))
+	h := from.hash()
+	return eachName(r, op.names, func(name []byte) resp.Value { return valueOf(from, &h, name) })
 }
 
 func wholeHash(kind resp.Kind, names, values bool) func(r *store.Reader, key []byte) resp.Value {
@@ -214,15 +228,15 @@ func hscan(r *store.Reader, op scanOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	h := r.Hash(e)
-	p := op.page(r)
+	from := pick(r, e, int64(op.count))
+	h, p := from.hash(), op.page(r)
 	next := h.Scan(op.cursor, op.count, func(f collection.Field) {
 		if !p.includes(f.Name) {
 			return
 		}
-		p.list = append(p.list, bulkBytes(f.Name))
+		p.list = append(p.list, from.bulk(f.Name))
 		if !op.noValues {
-			p.list = append(p.list, bulkBytes(f.Value))
+			p.list = append(p.list, from.bulk(f.Value))
 		}
 	})
 	return p.reply(next)
@@ -233,9 +247,13 @@ func hrandfield(r *store.Reader, op randomOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	h := r.Hash(e)
-	return op.reply(r, h.Len(), func(i int) ([]byte, resp.Value) {
+	from := op.pick(r, e)
+	h := from.hash()
+	return op.reply(from, h.Len(), func(i int) ([]byte, resp.Value) {
 		f := h.At(i)
-		return f.Name, bulkBytes(f.Value)
+		if !op.pairs {
+			return f.Name, resp.Null
+		}
+		return f.Name, from.bulk(f.Value)
 	})
 }

@@ -41,7 +41,7 @@ func hincrby(tx *store.Tx, op addFieldOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	h := tx.Hash(e)
+	h := tx.Edit(e).Hash()
 	f, found := h.Get(op.field)
 	var n int64
 	if found {
@@ -78,7 +78,7 @@ func hincrbyfloat(tx *store.Tx, op addFieldFloatOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	h := tx.Hash(e)
+	h := tx.Edit(e).Hash()
 	f, found := h.Get(op.field)
 	n := new(big.Float)
 	if found {

@@ -57,7 +57,7 @@ func fieldTTLs(r *store.Reader, op namesOp, u timeUnit) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	h := r.Hash(e)
+	h := r.Borrow(e).Hash()
 	return eachName(r, op.names, func(name []byte) resp.Value {
 		f, found := h.Get(name)
 		switch {
@@ -97,7 +97,7 @@ func changeFields(
 	if err != nil {
 		return resp.Err(err)
 	}
-	c := fieldChange{tx: tx, hash: tx.Hash(e)}
+	c := fieldChange{tx: tx, hash: tx.Edit(e).Hash()}
 	reply := eachName(&tx.Reader, op.names, func(name []byte) resp.Value {
 		f, found := c.hash.Get(name)
 		if !found {
@@ -124,13 +124,14 @@ func (c *fieldChange) setExpireTime(name, value []byte, expireTime int64) {
 		c.delete(name)
 		return
 	}
-	c.tx.Spend(changeWork + int64(len(value)))
+	c.tx.SpendChanges(1)
+	c.tx.Spend(int64(len(value)))
 	c.hash.Set(collection.Field{Name: name, Value: value, ExpireTime: expireTime})
 	c.changed = true
 }
 
 func (c *fieldChange) delete(name []byte) {
-	c.tx.Spend(changeWork)
+	c.tx.SpendChanges(1)
 	c.hash.Delete(name)
 	c.removed = true
 }

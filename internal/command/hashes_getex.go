@@ -134,7 +134,7 @@ func hsetex(tx *store.Tx, op fieldSetExOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	c := fieldChange{tx: tx, hash: tx.Hash(e)}
+	c := fieldChange{tx: tx, hash: tx.Edit(e).Hash()}
 	if op.flags != 0 {
 		for pair := range slices.Chunk(op.pairs, 2) {
 			if tx.Spend(searchWork); tx.Left() < 0 {

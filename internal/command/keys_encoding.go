@@ -22,20 +22,19 @@ const (
 // encodingOf returns the encoding that Redis 7.0 would choose for a new value with these contents,
 // regardless of the value's history.
 func encodingOf(r *store.Reader, e *store.Entry) resp.Value {
-	v := e.Value()
-	r.Spend(readWork * int64(min(v.Len(), packedFields)))
+	r.Spend(readWork * int64(min(e.Len(), packedFields)))
 	name := ""
-	switch v.Type() {
+	switch e.Type() {
 	case store.TypeString:
-		name = encodingOfString(v.Bytes())
+		name = encodingOfString(e.Value().Bytes())
 	case store.TypeHash:
-		name = encodingOfHash(r.Hash(e))
+		name = encodingOfHash(r.Borrow(e).Hash())
 	case store.TypeList:
 		name = "quicklist"
 	case store.TypeSet:
-		name = encodingOfSet(r.Set(e))
+		name = encodingOfSet(r.Borrow(e).Set())
 	case store.TypeSortedSet:
-		name = encodingOfSortedSet(r.SortedSet(e))
+		name = encodingOfSortedSet(r.Borrow(e).SortedSet())
 	case store.TypeNone:
 	}
 	return resp.BulkString(name)

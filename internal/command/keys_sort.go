@@ -363,12 +363,12 @@ func lookupPattern(r *store.Reader, pattern, element []byte) []byte {
 	case e != nil && field == nil && e.Type() == store.TypeString:
 		text = e.Value().Bytes()
 	case e != nil && field != nil && e.Type() == store.TypeHash:
-		h := r.Hash(e)
+		h := r.Borrow(e).Hash()
 		f, found := h.Get(field)
 		if !found {
 			return nil
 		}
-		text = f.Value
+		text = collection.Retain(f.Value)
 	default:
 		return nil
 	}

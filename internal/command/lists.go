@@ -90,9 +90,11 @@ func lrange(r *store.Reader, op rangeOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	l := r.List(e)
-	from, to := listRange(op.start, op.end, l.Len())
-	return itemArray(l.From(from), to-from)
+	if e == nil {
+		return resp.Empty
+	}
+	from, to := listRange(op.start, op.end, e.Len())
+	return itemArray(r, e, to-from, func(l *collection.List) iter.Seq[[]byte] { return l.From(from) })
 }
 
 // indexOp is a call that refers to one index in a list. For LREM, the index field holds the count.
@@ -128,12 +130,12 @@ func lindex(r *store.Reader, op indexOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	l := r.List(e)
+	l := r.Borrow(e).List()
 	i, found := op.resolve(l.Len())
 	if !found {
 		return resp.Null
 	}
-	return bulkBytes(l.At(i))
+	return bulkBytes(retain(r, l.At(i)))
 }
 
 func lset(tx *store.Tx, op indexOp) resp.Value {
@@ -141,12 +143,12 @@ func lset(tx *store.Tx, op indexOp) resp.Value {
 	if err != nil || e == nil {
 		return errOr(err, resp.Err(resp.ErrNoSuchKey))
 	}
-	l := tx.List(e)
+	l := tx.Edit(e).List()
 	i, found := op.resolve(l.Len())
 	if !found {
 		return resp.Err(resp.ErrIndex)
 	}
-	tx.Spend(changeWork)
+	tx.SpendChanges(1)
 	l.Set(i, op.item)
 	storeCollection(tx, e, op.key, store.TypeList, l.Body(), "lset")
 	return resp.OK
@@ -170,7 +172,7 @@ func linsert(tx *store.Tx, op linsertOp) resp.Value {
 	if err != nil || e == nil {
 		return errOr(err, resp.Zero)
 	}
-	l, at := tx.List(e), -1
+	l, at := tx.Edit(e).List(), -1
 	for at = range occurrences(&tx.Reader, &l, op.pivot, firstEnd, l.Len()) {
 		break
 	}
@@ -180,7 +182,7 @@ func linsert(tx *store.Tx, op linsertOp) resp.Value {
 	if op.after {
 		at++
 	}
-	tx.Spend(changeWork)
+	tx.SpendChanges(1)
 	l.Insert(at, op.item)
 	storeCollection(tx, e, op.key, store.TypeList, l.Body(), "linsert")
 	return resp.Int(int64(l.Len()))
@@ -193,7 +195,7 @@ func lrem(tx *store.Tx, op indexOp) resp.Value {
 	if err != nil || e == nil {
 		return errOr(err, resp.Zero)
 	}
-	l, from, limit, removed := tx.List(e), 0, op.index, int64(0)
+	l, from, limit, removed := tx.Edit(e).List(), 0, op.index, int64(0)
 	if limit <= 0 {
 		limit = math.MaxInt64
 	}
@@ -224,9 +226,9 @@ func ltrim(tx *store.Tx, op rangeOp) resp.Value {
 	if err != nil || e == nil {
 		return errOr(err, resp.OK)
 	}
-	l := tx.List(e)
+	l := tx.Edit(e).List()
 	from, to := listRange(op.start, op.end, l.Len())
-	tx.Spend(2 * changeWork)
+	tx.SpendChanges(2)
 	l.Delete(to, l.Len())
 	l.Delete(0, from)
 	storeCollection(tx, e, op.key, store.TypeList, l.Body(), "ltrim")
@@ -311,7 +313,7 @@ func lpos(r *store.Reader, op lposOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	l, found, rank := r.List(e), []resp.Value{}, int64(0)
+	l, found, rank := r.Borrow(e).List(), []resp.Value{}, int64(0)
 	for i := range occurrences(r, &l, op.item, op.from, int(min(op.maxLen, int64(l.Len())))) {
 		if rank++; rank < op.rank {
 			continue

@@ -134,7 +134,7 @@ func push(at end, create bool) func(tx *store.Tx, op namesOp) resp.Value {
 		if tx.Spend(pushWork * int64(len(op.names))); tx.Left() < 0 {
 			return resp.Err(resp.ErrWork)
 		}
-		l := tx.List(e)
+		l := tx.Edit(e).List()
 		if e == nil {
 			l.Fill(at.pushedInOrder(op.names))
 		} else {
@@ -189,29 +189,37 @@ func pop(from end) func(tx *store.Tx, op popOp) resp.Value {
 }
 
 func popItem(tx *store.Tx, e *store.Entry, key []byte, from end) resp.Value {
-	before := from.pop(tx, e, key, 1)
-	return bulkBytes(from.item(&before))
+	l := tx.Borrow(e).List()
+	item := retain(&tx.Reader, from.item(&l))
+	from.pop(tx, e, key, 1)
+	return bulkBytes(item)
 }
 
 // popItems pops up to n items from the list in e and returns them as an array, in pop order.
 func popItems(tx *store.Tx, e *store.Entry, key []byte, from end, n int64) resp.Value {
 	count := int(min(n, int64(e.Len())))
-	before := from.pop(tx, e, key, count)
-	return itemArray(from.items(&before), count)
+	reply := itemArray(&tx.Reader, e, count, from.items)
+	from.pop(tx, e, key, count)
+	return reply
 }
 
-// pop removes n items from this end of the list in e and returns the list as it was before the
-// removal.
-func (at end) pop(tx *store.Tx, e *store.Entry, key []byte, n int) collection.List {
-	before, l := tx.List(e), tx.List(e)
-	tx.Spend(changeWork)
+// pop removes n items from this end of the list in e.
+func (at end) pop(tx *store.Tx, e *store.Entry, key []byte, n int) {
+	l := tx.Edit(e).List()
+	tx.SpendChanges(1)
 	at.drop(&l, n)
 	storeCollection(tx, e, key, store.TypeList, l.Body(), at.popEvent())
-	return before
 }
 
-// itemArray returns the first n items as an array reply. The items must be immutable.
-func itemArray(items iter.Seq[[]byte], n int) resp.Value {
+// itemArray returns an array reply of the first n items that selected yields for the list in e.
+// Later changes to the list do not affect the reply.
+func itemArray(r *store.Reader, e *store.Entry, n int, selected func(l *collection.List) iter.Seq[[]byte]) resp.Value {
+	l := r.Borrow(e).List()
+	items, ok := copyRange(r, selected(&l), n, func(item *[]byte) *[]byte { return item })
+	if !ok {
+		l = r.List(e)
+		items = selected(&l)
+	}
 	return resp.Lazy(resp.KindArray, n, func(yield func(resp.Value) bool) {
 		left := n
 		for item := range items {
@@ -296,9 +304,10 @@ func lmove(tx *store.Tx, op lmoveOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	before, left := tx.List(source), tx.List(source)
-	item := op.take.item(&before)
-	tx.Spend(2*changeWork + copyWork(len(item)))
+	left := tx.Edit(source).List()
+	item := retain(&tx.Reader, op.take.item(&left))
+	tx.SpendChanges(2)
+	tx.Spend(copyWork(len(item)))
 	op.take.drop(&left, 1)
 	if string(op.from) == string(op.to) {
 		op.put.push(&left, item)
@@ -306,7 +315,7 @@ func lmove(tx *store.Tx, op lmoveOp) resp.Value {
 		tx.Notify(store.ClassList, op.take.popEvent(), op.from)
 		return bulkBytes(item)
 	}
-	l := tx.List(target)
+	l := tx.Edit(target).List()
 	op.put.push(&l, item)
 	storeCollection(tx, target, op.to, store.TypeList, l.Body(), op.put.pushEvent())
 	storeCollection(tx, source, op.from, store.TypeList, left.Body(), op.take.popEvent())

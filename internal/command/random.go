@@ -19,15 +19,21 @@ type randomOp struct {
 	pairs  bool  // include each element's value or score
 }
 
-// reply returns the reply for a collection of n elements. The at callback returns the name and the
-// value or score of element i. Both must be immutable.
-func (op *randomOp) reply(r *store.Reader, n int, at func(i int) (name []byte, with resp.Value)) resp.Value {
+// pick returns the picker for the call's reply.
+func (op *randomOp) pick(r *store.Reader, e *store.Entry) picker {
+	return pick(r, e, max(op.count, -op.count))
+}
+
+// reply returns the reply for a collection of n elements. The at callback returns the name of
+// element i from the picker's handle, and the reply for its value or score.
+func (op *randomOp) reply(from picker, n int, at func(i int) (name []byte, with resp.Value)) resp.Value {
+	r := from.r
 	if op.single {
 		if n == 0 {
 			return resp.Null
 		}
 		name, _ := at(int(r.Random64() % uint64(n)))
-		return bulkBytes(name)
+		return from.bulk(name)
 	}
 	positions, picked, err := randomIndexes(r, n, op.count)
 	if err != nil {
@@ -37,10 +43,10 @@ func (op *randomOp) reply(r *store.Reader, n int, at func(i int) (name []byte, w
 	if op.pairs {
 		kind, picked = resp.KindPairs, 2*picked
 	}
-	return resp.Lazy(kind, picked, func(yield func(resp.Value) bool) {
+	return from.array(kind, picked, func(yield func(resp.Value) bool) {
 		for i := range positions {
 			name, with := at(i)
-			if !yield(bulkBytes(name)) || op.pairs && !yield(with) {
+			if !yield(from.bulk(name)) || op.pairs && !yield(with) {
 				return
 			}
 		}

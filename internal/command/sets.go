@@ -68,10 +68,10 @@ func changeMembers(change func(s *collection.Set, names [][]byte) int, event str
 		if err != nil {
 			return resp.Err(err)
 		}
-		if tx.Spend(changesWork(e, len(op.names))); tx.Left() < 0 {
+		if spendChanges(tx, e, len(op.names)); tx.Left() < 0 {
 			return resp.Err(resp.ErrWork)
 		}
-		s := tx.Reader.Set(e)
+		s := tx.Edit(e).Set()
 		changed := change(&s, op.names)
 		if changed > 0 {
 			storeCollection(tx, e, op.key, store.TypeSet, s.Body(), event)
@@ -95,11 +95,11 @@ func smove(tx *store.Tx, op smoveOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	source, target := tx.Reader.Set(from), tx.Reader.Set(to)
+	source, target := tx.Edit(from).Set(), tx.Edit(to).Set()
 	if string(op.from) == string(op.to) || !source.Has(op.member) {
 		return resp.Flag(source.Has(op.member))
 	}
-	tx.Spend(2 * changeWork)
+	tx.SpendChanges(2)
 	source.Delete(op.member)
 	storeCollection(tx, from, op.from, store.TypeSet, source.Body(), "srem")
 	if target.Add(op.member) {
@@ -132,7 +132,7 @@ func sismember(r *store.Reader, op namesOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	s := r.Set(e)
+	s := r.Borrow(e).Set()
 	return resp.Flag(s.Has(op.names[0]))
 }
 
@@ -141,6 +141,6 @@ func smismember(r *store.Reader, op namesOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	s := r.Set(e)
+	s := r.Borrow(e).Set()
 	return eachName(r, op.names, func(name []byte) resp.Value { return resp.Flag(s.Has(name)) })
 }

@@ -40,31 +40,35 @@ func spop(tx *store.Tx, op popOp) resp.Value {
 	case e == nil || op.count == 0:
 		return resp.Set()
 	}
-	before := tx.Reader.Set(e)
-	if op.count >= int64(before.Len()) && op.many {
+	if op.count >= int64(e.Len()) && op.many {
+		all := tx.Reader.Set(e)
 		storeCollection(tx, e, op.key, store.TypeSet, collection.Body{}, "spop")
-		return wholeSet(before)
+		return wholeSet(all)
 	}
-	picked, n, err := randomIndexes(&tx.Reader, before.Len(), op.count)
+	picked, n, err := randomIndexes(&tx.Reader, e.Len(), op.count)
 	if err != nil {
 		return resp.Err(err)
 	}
-	positions := slices.Collect(picked)
+	positions, p := slices.Collect(picked), pick(&tx.Reader, e, op.count)
+	before := p.set()
+	member := func(i int) resp.Value { return p.bulk(before.At(i)) }
+	var reply resp.Value
+	if op.many {
+		reply = p.array(resp.KindSet, n, mapped(slices.Values(positions), member))
+	} else {
+		reply = member(positions[0])
+	}
 	rest := withoutAt(tx, e, positions)
 	storeCollection(tx, e, op.key, store.TypeSet, rest.Body(), "spop")
-	if !op.many {
-		return bulkBytes(before.At(positions[0]))
-	}
-	member := func(i int) resp.Value { return bulkBytes(before.At(i)) }
-	return resp.Lazy(resp.KindSet, n, mapped(slices.Values(positions), member))
+	return reply
 }
 
 // withoutAt returns the set in e, minus the members at the given indexes.
 func withoutAt(tx *store.Tx, e *store.Entry, positions []int) collection.Set {
-	s, removed := tx.Reader.Set(e), slices.Sorted(slices.Values(positions))
+	s, removed := tx.Edit(e).Set(), slices.Sorted(slices.Values(positions))
 	rebuildWork := mergeWork*int64(s.Len()) + copyWork(int(e.Size()))
-	if work := changeWork * int64(len(removed)); work < rebuildWork {
-		tx.Spend(work)
+	if store.ChangeWork*int64(len(removed)) < rebuildWork {
+		tx.SpendChanges(len(removed))
 		for _, i := range slices.Backward(removed) {
 			s.DeleteAt(i)
 		}
@@ -90,8 +94,9 @@ func srandmember(r *store.Reader, op randomOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	s := r.Set(e)
-	return op.reply(r, s.Len(), func(i int) ([]byte, resp.Value) { return s.At(i), resp.Null })
+	from := op.pick(r, e)
+	s := from.set()
+	return op.reply(from, s.Len(), func(i int) ([]byte, resp.Value) { return s.At(i), resp.Null })
 }
 
 func sscan(r *store.Reader, op scanOp) resp.Value {
@@ -99,11 +104,11 @@ func sscan(r *store.Reader, op scanOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	s := r.Set(e)
-	p := op.page(r)
+	from := pick(r, e, int64(op.count))
+	s, p := from.set(), op.page(r)
 	next := s.Scan(op.cursor, op.count, func(member []byte) {
 		if p.includes(member) {
-			p.list = append(p.list, bulkBytes(member))
+			p.list = append(p.list, from.bulk(member))
 		}
 	})
 	return p.reply(next)

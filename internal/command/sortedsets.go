@@ -141,13 +141,13 @@ func zadd(tx *store.Tx, op zaddOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	if tx.Spend(changesWork(e, copiesPerMember*len(op.members))); tx.Left() < 0 {
+	if spendChanges(tx, e, copiesPerMember*len(op.members)); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
 	if op.increment {
 		return zincr(tx, e, &op)
 	}
-	z := tx.SortedSet(e)
+	z := tx.Edit(e).SortedSet()
 	added, changed := z.SetAll(op.members, op.permits)
 	if added+changed > 0 {
 		storeCollection(tx, e, op.key, store.TypeSortedSet, z.Body(), "zadd")
@@ -164,7 +164,7 @@ const copiesPerMember = 2
 // zincr increments the score of op's single member. It replies with the new score, or null if the
 // options prevent the update.
 func zincr(tx *store.Tx, e *store.Entry, op *zaddOp) resp.Value {
-	z, m := tx.SortedSet(e), op.members[0]
+	z, m := tx.Edit(e).SortedSet(), op.members[0]
 	old, found := z.Score(m.Name)
 	m.Score += old
 	switch {
@@ -186,10 +186,10 @@ func zrem(tx *store.Tx, op namesOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	if tx.Spend(changesWork(e, copiesPerMember*len(op.names))); tx.Left() < 0 {
+	if spendChanges(tx, e, copiesPerMember*len(op.names)); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
-	z := tx.SortedSet(e)
+	z := tx.Edit(e).SortedSet()
 	removed := z.DeleteAll(op.names)
 	if removed > 0 {
 		storeCollection(tx, e, op.key, store.TypeSortedSet, z.Body(), "zrem")
@@ -202,7 +202,7 @@ func zscore(r *store.Reader, op namesOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	z := r.SortedSet(e)
+	z := r.Borrow(e).SortedSet()
 	return scoreOf(&z, op.names[0])
 }
 
@@ -211,7 +211,7 @@ func zmscore(r *store.Reader, op namesOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	z := r.SortedSet(e)
+	z := r.Borrow(e).SortedSet()
 	return eachName(r, op.names, func(name []byte) resp.Value { return scoreOf(&z, name) })
 }
 
@@ -247,7 +247,7 @@ func zrank(reverse bool) func(r *store.Reader, op zrankOp) resp.Value {
 		if err != nil {
 			return resp.Err(err)
 		}
-		z := r.SortedSet(e)
+		z := r.Borrow(e).SortedSet()
 		rank, found := z.Rank(op.name)
 		switch {
 		case !found && op.withScore:
@@ -286,11 +286,11 @@ func zscan(r *store.Reader, op scanOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	z := r.SortedSet(e)
-	p := op.page(r)
+	from := pick(r, e, int64(op.count))
+	z, p := from.sortedSet(), op.page(r)
 	next := z.Scan(op.cursor, op.count, func(m collection.Member) {
 		if p.includes(m.Name) {
-			p.list = append(p.list, bulkBytes(m.Name), resp.Bulk(resp.AppendDouble(nil, m.Score)))
+			p.list = append(p.list, from.bulk(m.Name), resp.Bulk(resp.AppendDouble(nil, m.Score)))
 		}
 	})
 	return p.reply(next)
@@ -301,8 +301,9 @@ func zrandMember(r *store.Reader, op randomOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	z := r.SortedSet(e)
-	return op.reply(r, z.Len(), func(i int) ([]byte, resp.Value) {
+	from := op.pick(r, e)
+	z := from.sortedSet()
+	return op.reply(from, z.Len(), func(i int) ([]byte, resp.Value) {
 		m := z.At(i)
 		return m.Name, resp.Double(m.Score)
 	})
@@ -341,7 +342,7 @@ func zpop(from end) func(tx *store.Tx, op popOp) resp.Value {
 		if op.many {
 			kind = resp.KindPairs
 		}
-		return memberPairs(kind, popped.n, popped.all())
+		return popped.pairs(kind)
 	}
 }
 
@@ -350,18 +351,19 @@ func zmpop(tx *store.Tx, op mpopOp) resp.Value {
 	if err != nil || key == nil {
 		return errOr(err, resp.NullArray)
 	}
-	return resp.Array(resp.Bulk(clone(key)), memberArrays(popped.n, popped.all()))
+	return resp.Array(resp.Bulk(clone(key)), popped.arrays())
 }
 
 // popMembers pops members from the first non-empty sorted set in op.keys. It returns that set's key
 // and the popped members. The key is nil if none of the sets exists.
-func popMembers(tx *store.Tx, op mpopOp) (key []byte, popped memberSpan, err error) {
+func popMembers(tx *store.Tx, op mpopOp) (key []byte, popped memberList, err error) {
 	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeSortedSet)
 	if err != nil || e == nil {
-		return nil, memberSpan{}, err
+		return nil, memberList{all: memberSpan{}.all()}, err
 	}
 	whole := selection{from: lowest, to: highest, reverse: op.from == lastEnd, count: op.count}
-	popped = whole.members(tx.SortedSet(e))
-	popped.remove(tx, e, key, [...]string{"zpopmin", "zpopmax"}[op.from])
+	span := whole.members(tx.Borrow(e).SortedSet())
+	popped = span.retain(&tx.Reader, e)
+	span.remove(tx, e, key, [...]string{"zpopmin", "zpopmax"}[op.from])
 	return key, popped, nil
 }

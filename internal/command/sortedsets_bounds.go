@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
 )
 
 // rangeBound resolves one end of a range in a sorted set. It returns the index of the first member
@@ -94,7 +95,7 @@ type selection struct {
 	count    int64 // maximum number of members; negative for no limit
 }
 
-// members returns the selected members of z. The caller must not modify z afterward.
+// members returns the selected members of z. The result is valid as long as z is unchanged.
 func (s *selection) members(z collection.SortedSet) memberSpan {
 	from, to := s.from(&z), s.to(&z)
 	n := int64(to - from)
@@ -112,7 +113,7 @@ func (s *selection) members(z collection.SortedSet) memberSpan {
 	return r
 }
 
-// memberSpan is a contiguous range of an immutable sorted set, in ascending or descending order.
+// memberSpan is a contiguous range of a sorted set, in ascending or descending order.
 type memberSpan struct {
 	set      collection.SortedSet
 	first, n int
@@ -138,10 +139,27 @@ func (r memberSpan) all() iter.Seq[collection.Member] {
 	}
 }
 
-// memberNames returns the names of n members as a reply. The members must be immutable.
-func memberNames(n int, all iter.Seq[collection.Member]) resp.Value {
-	return resp.Lazy(resp.KindArray, n, func(yield func(resp.Value) bool) {
-		for m := range all {
+// retain returns the members of a span of the borrowed sorted set in e. Later changes to the set do
+// not affect the result.
+func (r memberSpan) retain(reader *store.Reader, e *store.Entry) memberList {
+	all, ok := copyRange(reader, r.all(), r.n, func(m *collection.Member) *[]byte { return &m.Name })
+	if !ok {
+		r.set = reader.SortedSet(e)
+		all = r.all()
+	}
+	return memberList{n: r.n, all: all}
+}
+
+// memberList is a sequence of n immutable members.
+type memberList struct {
+	n   int
+	all iter.Seq[collection.Member]
+}
+
+// names returns the names of the members as a reply.
+func (l memberList) names() resp.Value {
+	return resp.Lazy(resp.KindArray, l.n, func(yield func(resp.Value) bool) {
+		for m := range l.all {
 			if !yield(bulkBytes(m.Name)) {
 				return
 			}
@@ -149,11 +167,11 @@ func memberNames(n int, all iter.Seq[collection.Member]) resp.Value {
 	})
 }
 
-// memberPairs returns n members and their scores as a reply. They are grouped in pairs if kind is
-// KindPairs and form a flat list if it is KindArray. The members must be immutable.
-func memberPairs(kind resp.Kind, n int, all iter.Seq[collection.Member]) resp.Value {
-	return resp.Lazy(kind, 2*n, func(yield func(resp.Value) bool) {
-		for m := range all {
+// pairs returns the members and their scores as a reply. They are grouped in pairs if kind is
+// KindPairs and form a flat list if it is KindArray.
+func (l memberList) pairs(kind resp.Kind) resp.Value {
+	return resp.Lazy(kind, 2*l.n, func(yield func(resp.Value) bool) {
+		for m := range l.all {
 			if !yield(bulkBytes(m.Name)) || !yield(resp.Double(m.Score)) {
 				return
 			}
@@ -161,10 +179,9 @@ func memberPairs(kind resp.Kind, n int, all iter.Seq[collection.Member]) resp.Va
 	})
 }
 
-// memberArrays returns n members as [member, score] arrays in both RESP2 and RESP3. The members
-// must be immutable.
-func memberArrays(n int, all iter.Seq[collection.Member]) resp.Value {
-	return resp.Lazy(resp.KindArray, n, mapped(all, func(m collection.Member) resp.Value {
+// arrays returns the members as [member, score] arrays in both RESP2 and RESP3.
+func (l memberList) arrays() resp.Value {
+	return resp.Lazy(resp.KindArray, l.n, mapped(l.all, func(m collection.Member) resp.Value {
 		return resp.Array(bulkBytes(m.Name), resp.Double(m.Score))
 	}))
 }

@@ -347,9 +347,9 @@ func combineRead(r *store.Reader, op combineOp) resp.Value {
 		return cmp.Or(cmp.Compare(a.Score, b.Score), bytes.Compare(a.Name, b.Name))
 	})
 	if op.withScores {
-		return memberPairs(resp.KindPairs, len(members), slices.Values(members))
+		return memberList{len(members), slices.Values(members)}.pairs(resp.KindPairs)
 	}
-	return memberNames(len(members), slices.Values(members))
+	return memberList{len(members), slices.Values(members)}.names()
 }
 
 func combineStore(event string) func(tx *store.Tx, op combineOp) resp.Value {

@@ -179,11 +179,11 @@ func zrange(r *store.Reader, op zrangeOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	found := op.members(r.SortedSet(e))
+	found := op.members(r.Borrow(e).SortedSet()).retain(r, e)
 	if op.withScores {
-		return memberPairs(resp.KindPairs, found.n, found.all())
+		return found.pairs(resp.KindPairs)
 	}
-	return memberNames(found.n, found.all())
+	return found.names()
 }
 
 func zcount(r *store.Reader, op zrangeOp) resp.Value {
@@ -191,7 +191,7 @@ func zcount(r *store.Reader, op zrangeOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	return resp.Int(int64(op.members(r.SortedSet(e)).n))
+	return resp.Int(int64(op.members(r.Borrow(e).SortedSet()).n))
 }
 
 func removeRange(event string) func(tx *store.Tx, op zrangeOp) resp.Value {
@@ -200,17 +200,20 @@ func removeRange(event string) func(tx *store.Tx, op zrangeOp) resp.Value {
 		if err != nil {
 			return resp.Err(err)
 		}
-		found := op.members(tx.SortedSet(e))
+		found := op.members(tx.Borrow(e).SortedSet())
 		found.remove(tx, e, op.key, event)
 		return resp.Int(int64(found.n))
 	}
 }
 
-// pruneWork is the cost per member of scanning a whole sorted set to remove a large range.
-const pruneWork = 45
+// Costs per member of removing a large range from a sorted set.
+const (
+	pruneWork   = 45   // scanning the whole set
+	reindexWork = 2000 // indexing the remaining members
+)
 
 // remove deletes the span's members from the sorted set in e, which must be the set that the span
-// refers to. The span remains valid.
+// refers to.
 func (r memberSpan) remove(tx *store.Tx, e *store.Entry, key []byte, event string) {
 	if r.n == 0 {
 		return
@@ -222,17 +225,22 @@ func (r memberSpan) remove(tx *store.Tx, e *store.Entry, key []byte, event strin
 	// Charge for the cheapest of DeleteRange's strategies: deleting each member in the range,
 	// reindexing the remaining members, or scanning the whole set.
 	all, removed := int64(r.set.Len()), int64(r.n)
-	if tx.Spend(min(changesWork(e, r.n), changeWork*(all-removed+1), pruneWork*all)); tx.Left() < 0 {
+	if work := min(reindexWork*(all-removed+1), pruneWork*all); work < batchWork(e, r.n) {
+		tx.Spend(work)
+	} else {
+		spendChanges(tx, e, r.n)
+	}
+	if tx.Left() < 0 {
 		return // work limit exceeded; the command will be rolled back
 	}
-	z := tx.SortedSet(e)
-	whole := e.Value().Body()
+	z := tx.Edit(e).SortedSet()
+	whole := r.set.Size()
 	z.DeleteRange(from, from+r.n)
 	rest := z.Body()
 	if 2*removed > all { // the index of the remaining members may have been rebuilt
 		tx.Spend(copyWork(int(rest.Size())))
 	} else { // the removed members were compared with the names in the index
-		tx.Spend(copyWork(int(whole.Size() - rest.Size())))
+		tx.Spend(copyWork(int(whole - rest.Size())))
 	}
 	storeCollection(tx, e, key, store.TypeSortedSet, rest, event)
 }
@@ -252,7 +260,7 @@ func zrangeStore(tx *store.Tx, op zrangeStoreOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	return storeMembers(tx, op.destination, op.members(tx.SortedSet(e)).all(), "zrangestore")
+	return storeMembers(tx, op.destination, op.members(tx.Borrow(e).SortedSet()).all(), "zrangestore")
 }
 
 // storeMembers is like storeResult, but builds a sorted set. The member names must be distinct.
