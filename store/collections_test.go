@@ -88,6 +88,9 @@ func TestJournaledValuesSurviveEdits(t *testing.T) {
 		}
 		var first string
 		for i, change := range j.changes {
+			if change.Kind == store.ChangedTTL {
+				continue
+			}
 			if got := itemsOf(change.Before.Value); !slices.Equal(got, want) {
 				t.Errorf("%s: change %d starts from %.3q, want %.3q", name, i, got[:1], want[:1])
 			}

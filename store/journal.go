@@ -124,7 +124,8 @@ func (tx *Tx) journalChange(e entry, before, after *state) {
 	tx.changes = append(tx.changes, c)
 }
 
-// willMerge reports whether the next change to the entry's value will be merged into an earlier one.
+// willMerge reports whether the next change to the entry's value will be merged into an earlier
+// one.
 func (tx *Tx) willMerge(e entry) bool {
 	at, ok := tx.merges.last[e]
 	return ok && tx.changes[at].Kind == ChangedKey

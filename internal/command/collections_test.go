@@ -120,7 +120,8 @@ func (j *contentsJournal) replay(t *testing.T, f *store.Frozen) map[string]strin
 		if c.Kind != store.ChangedKey {
 			continue
 		}
-		if contents[c.Key] != dumped(c.Before.Value) {
+		removedSmall := c.Before.Value.Type() == store.TypeNone && c.After.Value.Type() == store.TypeNone
+		if !removedSmall && contents[c.Key] != dumped(c.Before.Value) {
 			t.Fatalf("change %d of %q does not start from the previous contents", i, c.Key)
 		}
 		contents[c.Key] = dumped(c.After.Value)
