@@ -35,7 +35,7 @@ const maxRetainedEvents = 1024
 
 // close releases the memory used during the Update. The events stay valid for the caller.
 func (tx *Tx) close() {
-	tx.commit() // first, so that sharing the journaled trees need not allow for a rollback
+	tx.commit() // commit first, or sharing the journaled trees would copy their patched blocks
 	tx.flushJournals()
 	tx.dropHandles()
 	tx.held, tx.merges = heldMemory{}, merges{}

@@ -30,9 +30,8 @@ func (t Type) String() string { return typeNames[t] }
 // memory. The zero Value has TypeNone.
 type Value struct {
 	// data points to the bytes of a string or a single-block collection. The capacity exceeds the
-	// size only inside an Entry, where Append uses the spare bytes; a value is clipped when it
-	// leaves the Entry. Two 32-bit lengths take less space than a slice, which keeps Entry in its
-	// size class.
+	// size only inside the store, where Append uses the spare bytes; a value is clipped when it
+	// leaves the store. Two 32-bit lengths take less space than a slice.
 	data           *byte
 	size, capacity uint32
 	tree           *collection.Tree // set only for a multi-block collection

@@ -56,7 +56,7 @@ func (r Results) expiry(o output, run Run) {
 	const threshold = 30 // percent
 	t := newTable("system", "keys at the end", "peak", "at the end", "share of the peak", fmt.Sprintf("below %d%% after", threshold), "`mem_fragmentation_ratio`")
 	c := chart{title: "Resident memory after 90% of the sessions expire", run: run, columns: 1}
-	c.note = "The sessions that expire are chosen at random. Redis runs without activedefrag, its default."
+	c.note = "The sessions that expire are chosen at random. Redis runs with activedefrag off (the default)."
 	p := c.panel("Percent of the peak")
 	p.xLabel = "seconds"
 	for _, line := range r.Expiry {

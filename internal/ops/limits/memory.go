@@ -78,12 +78,14 @@ const (
 	// recoveredPercent is the usage, as a percentage of the limit, below which the node logs that
 	// memory has recovered.
 	recoveredPercent = 70
-	// slackPercent is how much memory in free slots, as a percentage of the limit, is not counted.
-	// Deleting keys therefore makes room at once, even before compaction has released any slabs.
+	// slackPercent is the amount of memory in free slots that is exempt from the limit, as a
+	// percentage of the limit. Deleting keys therefore makes room at once, even before compaction
+	// has released any slabs.
 	slackPercent = 5
 	// compactSteps limits compaction to about a tenth of the default heartbeat interval.
 	compactSteps = 64
-	// minShrinkage is how many bytes the dataset must shrink by before the heap is released.
+	// minShrinkage is how many bytes the dataset must shrink by before free heap pages are
+	// released.
 	minShrinkage = 32 << 20
 )
 
@@ -114,8 +116,9 @@ func (m *Memory) Run(ctx context.Context) error {
 	}
 }
 
-// reclaim returns unused memory to the operating system. It releases the Go heap whenever the
-// dataset has halved, because the runtime of an idle node would take many minutes to do so.
+// reclaim returns unused memory to the operating system. It releases the Go heap's free pages
+// whenever the dataset has halved, because the runtime of an idle node would take many minutes to
+// do so.
 func (m *Memory) reclaim() {
 	for steps := 0; steps < compactSteps && m.state.Compact(); steps++ {
 	}

@@ -154,8 +154,9 @@ func (t *tree) patchBlock(s *subtree, p *blockPatch, e *element) {
 const minSpare = 32
 
 // hashAround returns the terms that the elements kept by a patch contribute to the block's new
-// hash, given the hash of the removed elements. The terms after the patch move to other powers, so
-// they must be separated from those before it. That takes hashing only the shorter side.
+// hash, given the hash of the removed elements. The terms after the patch are shifted to different
+// powers of the base, so they must be separated from those before it. Only the shorter side needs
+// to be rehashed.
 func (t *tree) hashAround(s *subtree, p *blockPatch, removed uint64) uint64 {
 	kept := s.hash - pow(p.from)*removed
 	if p.n == 0 {

@@ -10,7 +10,7 @@ var (
 	ownFormats       = &Reason{NotApplicable, "Holdfast uses its own log and snapshot formats"}
 	raftReplication  = &Reason{NotApplicable, "nodes replicate through Raft"}
 	encodings        = &Reason{NotApplicable, "each data type has a single in-memory encoding"}
-	runtime          = &Reason{NotApplicable, "the Go runtime manages threads, timers and memory reclamation"}
+	runtime          = &Reason{NotApplicable, "threads, timers and memory defragmentation are managed automatically"}
 	redisProcess     = &Reason{NotApplicable, "specific to the Redis server process and its logging"}
 	masterEvicts     = &Reason{NotApplicable, "the master chooses which keys to evict and removes them as part of the write that needs the memory"}
 	singleShard      = &Reason{NotApplicable, "specific to the Redis Cluster bus and sharding; Holdfast has a single shard, replicated through Raft"}
