@@ -282,6 +282,13 @@ func TestSkipIsRejectedOnceApplied(t *testing.T) {
 	c.Nodes[1].Start()
 	c.WaitMaster(harness.Timeout)
 	c.Nodes[2].Start()
+	// Only the master takes the snapshot, so it must keep its quorum when the paused node is
+	// killed.
+	harness.NewRetryClient(t, c).MustDo(t, "SET", "new", "2")
+	testkit.Eventually(t, harness.Timeout, "n3 replicates from the master", func() error {
+		got, err := harness.Query(c.Nodes[2], "GET", "new")
+		return testkit.Check(err == nil && string(got.Text) == "2", "%s, %v", got, err)
+	})
 	harness.NewRetryClient(t, c).MustDo(t, "RAFT", "SNAPSHOT")
 	rebuild(t, c.Nodes[0])
 	c.WaitHealthy(harness.Timeout)
