@@ -62,17 +62,3 @@ func (e *encoder) done() {
 		*e = encoder{} // also frees the stubs, which accumulate when there are many small entries
 	}
 }
-
-// tail is the segment being appended to.
-type tail struct {
-	types.SegmentWriter
-	entries *encoder
-}
-
-// Append writes the staged entries in place of the stubs in list.
-func (t tail) Append(list []types.LogEntry) error {
-	if err := t.entries.encode(list); err != nil {
-		return err
-	}
-	return t.SegmentWriter.Append(list)
-}

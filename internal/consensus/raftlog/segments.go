@@ -23,6 +23,7 @@ type segments struct {
 	dir     string
 	failed  firstError // first failure to create the next segment
 	entries encoder
+	newest  *writer // the segment that was last opened for appending, if any
 }
 
 type firstError struct{ err atomic.Pointer[error] }
@@ -37,8 +38,19 @@ func (f *firstError) note(err error) error {
 // Create creates a segment and records any error for walStore.cause. Otherwise the error would be
 // lost, because raft-wal only logs it and then rejects the next append with ErrSealed.
 func (s *segments) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
+	if s.newest != nil {
+		s.newest.reopenIfSealed(s.Filer)
+	}
 	w, err := s.Filer.Create(info)
-	return tail{w, &s.entries}, s.failed.note(err)
+	if err != nil {
+		return nil, s.failed.note(err)
+	}
+	return s.wrap(w, info), nil
+}
+
+func (s *segments) wrap(w types.SegmentWriter, info types.SegmentInfo) *writer {
+	s.newest = &writer{SegmentWriter: w, info: info, entries: &s.entries}
+	return s.newest
 }
 
 // watchedList records failures to update the segment list. That update is the first step in
@@ -78,7 +90,7 @@ func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 	}
 	sealed, _, err := w.Sealed()
 	if err == nil && !sealed {
-		return tail{w, &s.entries}, nil
+		return s.wrap(w, info), nil
 	}
 	if err = errors.Join(err, w.Close()); err == nil {
 		err = s.unseal(info)
@@ -86,8 +98,10 @@ func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 	if err != nil {
 		return nil, fmt.Errorf("unseal segment starting at entry %d: %w", info.BaseIndex, err)
 	}
-	w, err = s.Filer.RecoverTail(info)
-	return tail{w, &s.entries}, err
+	if w, err = s.Filer.RecoverTail(info); err != nil {
+		return nil, err
+	}
+	return s.wrap(w, info), nil
 }
 
 // unseal atomically replaces a sealed segment with an unsealed copy.

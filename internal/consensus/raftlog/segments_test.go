@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -171,4 +172,26 @@ func TestSegmentCreationErrorIsReported(t *testing.T) {
 		}
 	}
 	must(t, w.Close())
+}
+
+// A retained segment needs no memory for writing, and it stays readable while that is released.
+func TestSealedSegmentsReleaseTheirWriteBuffers(t *testing.T) {
+	const segments, perSegment = 6, 8
+	w := mustWAL(t, t.TempDir())
+	liveHeap := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	must(t, w.StoreLog(big(1)))
+	before := liveHeap()
+	for i := uint64(2); i <= segments*perSegment; i++ {
+		must(t, w.StoreLog(big(i)))
+		must(t, w.GetLog(i, new(raft.Log))) // races with the creation of the next segment
+	}
+	if grown := liveHeap() - before; grown > 2*segmentBytes/perSegment {
+		t.Errorf("the heap grew by %d bytes for %d segments", grown, segments)
+	}
+	mustHold(t, w, segments*perSegment)
 }
