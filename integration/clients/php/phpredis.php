@@ -85,6 +85,9 @@ final class Nodes
         } else {
             $redis->connect("tls://$host", $port, self::TIMEOUT, null, 0, 0, ['stream' => $this->settings['tls']]);
         }
+        // Otherwise phpredis 5 may reconnect after it has sent a command, and then wait for the
+        // reply on the new connection until the read times out.
+        $redis->setOption(Redis::OPT_MAX_RETRIES, 0);
         if ($login !== []) {
             $redis->auth($login);
         }
