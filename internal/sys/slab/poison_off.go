@@ -2,7 +2,4 @@
 
 package slab
 
-// Poisoned reports whether this build overwrites freed slots.
-const Poisoned = false
-
 func poison([]byte) {}
