@@ -23,7 +23,7 @@ type segments struct {
 	dir     string
 	failed  firstError // first failure to create the next segment
 	entries encoder
-	newest  *writer // the segment that was last opened for appending, if any
+	newest  *writer // the segment most recently opened for appending, if any
 }
 
 type firstError struct{ err atomic.Pointer[error] }

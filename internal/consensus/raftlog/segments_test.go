@@ -174,7 +174,7 @@ func TestSegmentCreationErrorIsReported(t *testing.T) {
 	must(t, w.Close())
 }
 
-// A retained segment needs no memory for writing, and it stays readable while that is released.
+// Sealed segments release their write buffers and remain readable throughout.
 func TestSealedSegmentsReleaseTheirWriteBuffers(t *testing.T) {
 	const segments, perSegment = 6, 8
 	w := mustWAL(t, t.TempDir())

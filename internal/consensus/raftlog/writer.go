@@ -7,17 +7,18 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// writer is a segment that was opened for appending. raft-wal keeps reading through it for as long
-// as the segment is retained, so once it is sealed, it releases the write buffers.
+// writer wraps a segment that was opened for appending. raft-wal reads through the writer for as
+// long as the segment is retained, so a sealed segment is reopened read-only to release its write
+// buffers.
 //
-// raft-wal serializes Append, Sealed and ForceSeal with the creation of segments, so they need no
-// lock.
+// Append, Sealed, ForceSeal and Close need no lock, because raft-wal never calls them while it
+// creates the next segment.
 type writer struct {
 	types.SegmentWriter // replaced by reopenIfSealed
 
 	info    types.SegmentInfo
 	entries *encoder
-	mu      sync.RWMutex // held by readers of SegmentWriter
+	mu      sync.RWMutex // guards SegmentWriter in GetLog and LastIndex
 }
 
 // Append writes the staged entries in place of the stubs in list.
@@ -42,8 +43,8 @@ func (w *writer) LastIndex() uint64 {
 	return w.SegmentWriter.LastIndex()
 }
 
-// reopenIfSealed reopens a sealed segment read-only. Errors are ignored, because the segment then
-// stays readable and only uses more memory.
+// reopenIfSealed reopens a sealed segment read-only. Errors are ignored: the segment remains
+// readable through the original writer, at the cost of some memory.
 func (w *writer) reopenIfSealed(files *segment.Filer) {
 	sealed, indexStart, err := w.Sealed()
 	if err != nil || !sealed {
