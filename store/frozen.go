@@ -113,11 +113,11 @@ type record struct {
 	version    uint64
 }
 
-// record returns a copy of the entry, which is allocated from b. If withValue is false, the value
-// is included only if it determines whether the key has expired.
-func (e entry) record(b *buffer, withValue bool) record {
+// record returns a copy of the entry, which is allocated from b. If b is nil, the value is included
+// only if it determines whether the key has expired.
+func (e entry) record(b *buffer) record {
 	rec := record{hash: e.hash, key: e.exportKey(b), expireTime: e.expireTime, version: e.version}
-	if withValue || e.value.hasTTLs() {
+	if b != nil || e.value.hasTTLs() {
 		rec.value = e.keys.exportTo(b, e.value)
 	}
 	return rec
@@ -242,7 +242,7 @@ func (f *Frozen) readChunk(part *frozenDB, batch []record, copies *buffer) (reco
 	for ; part.next < 1<<part.chunkBits && len(batch) == 0; part.next++ {
 		for _, e := range part.keys.chunk(buf[:0], part.next, part.chunkBits) {
 			if e.version <= part.maxVersion && part.chunkOf(e.hash) == part.next {
-				batch = append(batch, e.record(copies, copies != nil))
+				batch = append(batch, e.record(copies))
 			}
 		}
 		for _, rec := range part.saved[part.next] {
