@@ -30,6 +30,11 @@ func (r *Reader) SortedSet(e *Entry) collection.SortedSet {
 	return collection.SortedSetOf(r.share(e), r.store.seeds.value)
 }
 
+// Stream is like Hash, but for a stream.
+func (r *Reader) Stream(e *Entry) collection.Stream {
+	return collection.StreamOf(r.share(e), r.store.seeds.value)
+}
+
 // share returns the collection in e for a sharing handle. If a script has already paid for copying
 // the collection's path, share charges for the additional copy that the next change will make.
 func (r *Reader) share(e *Entry) collection.Body {
@@ -88,6 +93,9 @@ func (b Borrower) Set() collection.Set { return collection.SetOf(b.body()) }
 // SortedSet opens a sorted set.
 func (b Borrower) SortedSet() collection.SortedSet { return collection.SortedSetOf(b.body()) }
 
+// Stream opens a stream.
+func (b Borrower) Stream() collection.Stream { return collection.StreamOf(b.body()) }
+
 // Editor opens a collection for changing it in place. Once the handle has changed an element, the
 // caller must either pass the handle's Body to Tx.Replace or undo the command. Until then, it must
 // not open the entry again, get its value, or create a savepoint. Slices that the handle returns
@@ -128,6 +136,9 @@ func (ed Editor) Set() collection.Set { return collection.SetOf(ed.body()) }
 
 // SortedSet opens a sorted set.
 func (ed Editor) SortedSet() collection.SortedSet { return collection.SortedSetOf(ed.body()) }
+
+// Stream opens a stream.
+func (ed Editor) Stream() collection.Stream { return collection.StreamOf(ed.body()) }
 
 // HasUnfinishedEdit reports whether a handle from an Editor may have changed a collection in place
 // without returning the new Body. The command must then be undone.

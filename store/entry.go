@@ -80,7 +80,7 @@ func (e *Entry) borrow() Value {
 // Type returns the type of the value.
 func (e *Entry) Type() Type { return e.value.typ() }
 
-// Len returns the number of elements in a collection, or 0 for a string.
+// Len returns the number of elements in a collection, or 0 for a string; see Value.Len.
 func (e *Entry) Len() int { return e.borrow().Len() }
 
 // StringLen returns the length of a string value in bytes.

@@ -30,6 +30,7 @@ const (
 	ClassMessage
 	ClassShardMessage
 	ClassEvicted // e
+	ClassStream  // t
 )
 
 // ExpiredKey identifies a key that is awaiting cleanup because it has expired or contains expired

@@ -19,9 +19,10 @@ const (
 	TypeList
 	TypeSet
 	TypeSortedSet
+	TypeStream
 )
 
-var typeNames = [...]string{"none", "string", "hash", "list", "set", "zset"}
+var typeNames = [...]string{"none", "string", "hash", "list", "set", "zset", "stream"}
 
 // String returns the name of the type as reported by TYPE.
 func (t Type) String() string { return typeNames[t] }
@@ -74,7 +75,7 @@ func (v Value) Identical(o Value) bool {
 	return v.typ == o.typ && v.data == o.data && v.size == o.size && v.tree == o.tree
 }
 
-// Len returns the number of elements in a collection.
+// Len returns the number of elements in a collection. For a stream, these are its internal records.
 func (v Value) Len() int { return int(v.elements) }
 
 // clipped returns v without spare capacity, so that appending to one copy cannot overwrite another.

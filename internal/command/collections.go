@@ -200,6 +200,8 @@ func classOf(t store.Type) store.Class {
 		return store.ClassSet
 	case store.TypeSortedSet:
 		return store.ClassSortedSet
+	case store.TypeStream:
+		return store.ClassStream
 	case store.TypeString, store.TypeNone:
 	}
 	return store.ClassString

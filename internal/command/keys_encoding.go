@@ -35,6 +35,8 @@ func encodingOf(r *store.Reader, e *store.Entry) resp.Value {
 		name = encodingOfSet(r.Borrow(e).Set())
 	case store.TypeSortedSet:
 		name = encodingOfSortedSet(r.Borrow(e).SortedSet())
+	case store.TypeStream:
+		name = "stream"
 	case store.TypeNone:
 	}
 	return resp.BulkString(name)

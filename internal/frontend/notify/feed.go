@@ -75,12 +75,12 @@ func New(hub *pubsub.Hub, lost func()) *Feed {
 	return f
 }
 
-// letters maps the characters of notify-keyspace-events to event classes. Classes "t" and "d" are
-// absent because Holdfast has no streams or modules.
+// letters maps the characters of notify-keyspace-events to event classes. Class "d" is absent
+// because Holdfast has no modules.
 var letters = map[rune]store.Class{
 	'g': store.ClassGeneric, '$': store.ClassString, 'l': store.ClassList, 's': store.ClassSet, 'h': store.ClassHash,
-	'z': store.ClassSortedSet, 'x': store.ClassExpired, 'e': store.ClassEvicted, 'n': store.ClassNew, 'm': store.ClassKeyMiss,
-	'A': store.ClassGeneric | store.ClassString | store.ClassList | store.ClassSet | store.ClassHash | store.ClassSortedSet | store.ClassExpired | store.ClassEvicted,
+	'z': store.ClassSortedSet, 't': store.ClassStream, 'x': store.ClassExpired, 'e': store.ClassEvicted, 'n': store.ClassNew, 'm': store.ClassKeyMiss,
+	'A': store.ClassGeneric | store.ClassString | store.ClassList | store.ClassSet | store.ClassHash | store.ClassSortedSet | store.ClassStream | store.ClassExpired | store.ClassEvicted,
 }
 
 // Select parses a notify-keyspace-events value and uses it to select the events to deliver.

@@ -1,5 +1,5 @@
-// Package collection implements the aggregate value types: hashes, lists, sets and sorted sets. It
-// is independent of keys, commands and clocks.
+// Package collection implements the aggregate value types: hashes, lists, sets, sorted sets and
+// streams. It is independent of keys, commands and clocks.
 //
 // A collection is a sequence of elements in packed blocks. A small collection is a single block. In
 // a larger one, the blocks are the leaves of a B+ tree in which every subtree records its element
@@ -7,10 +7,10 @@
 //
 // # Handles
 //
-// Body is the stored form. Hash, List, Set and SortedSet are handles to a Body. Slices returned by
-// a handle remain valid until its next change and may be passed as arguments to that change. A
-// modified handle must not be copied until its Body method has been called. A handle is not safe
-// for concurrent use.
+// Body is the stored form. Hash, List, Set, SortedSet and Stream are handles to a Body. Slices
+// returned by a handle remain valid until its next change and may be passed as arguments to that
+// change. A modified handle must not be copied until its Body method has been called. A handle is
+// not safe for concurrent use.
 //
 // A handle opened on a plain Body shares it, which makes the Body immutable for good. A change then
 // copies the path from the affected block to the root and affects only the handle. Copying a

@@ -19,6 +19,7 @@ const (
 	members             // set members, ordered by name hash
 	scored              // sorted set members, ordered by score
 	named               // sorted set members, ordered by name hash
+	records             // the parts of a stream, ordered by key; see stream_records.go
 )
 
 // scoreSize is the size of the score that precedes the name in a sorted set element.
@@ -30,6 +31,8 @@ func (t *tree) sortKey(elem []byte) uint64 {
 		return t.hash(t.kind.name(elem))
 	case scored:
 		return binary.BigEndian.Uint64(elem)
+	case records:
+		return keyPrefix(records.name(elem))
 	case items:
 	}
 	return 0
@@ -43,7 +46,7 @@ func (t *tree) hash(name []byte) uint64 {
 
 func (k kind) name(elem []byte) []byte {
 	switch k {
-	case fields:
+	case fields, records:
 		name, _, _ := splitField(elem)
 		return name
 	case scored, named:
