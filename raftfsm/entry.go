@@ -403,7 +403,7 @@ func (u *unit) allowed(level uint64) bool {
 	invalid := func(c command.Call) bool { return !c.Spec.Do.Logged() || c.Spec.Level > int(level) }
 	switch u.kind {
 	case unitWait:
-		return u.cmd.Spec.Do.Wait != nil && !invalid(u.cmd)
+		return !invalid(u.cmd) && u.cmd.MayBecomeWaiter()
 	case unitCommand:
 		return !invalid(u.cmd)
 	case unitExec:

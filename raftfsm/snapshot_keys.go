@@ -18,6 +18,7 @@ import (
 //	RPUSH key item …
 //	SADD key member …
 //	ZADD key score member …
+//	XSETID key …                 followed by the other records of a stream; see snapshot_streams.go
 //	PEXPIREAT key time
 //
 // The first record of a key has kind recordKey, and the others have kind recordMore.
@@ -115,6 +116,8 @@ func (w *keyWriter) key(rec *store.Record) {
 			w.add("ZADD", resp.AppendDouble(nil, m.Score), m.Name)
 		}
 		w.end("ZADD")
+	case store.TypeStream:
+		w.stream(collection.StreamOf(body, 0))
 	case store.TypeNone:
 	}
 	if rec.ExpireTime != 0 {
@@ -142,14 +145,15 @@ type keyReader struct {
 	done      func(rec store.Record) error
 	oversized func()
 
-	size int // total size of the current key's commands; tracked only if oversized is set
-	rec  store.Record
-	open bool // rec is being built; it is complete once the next key starts
-	typ  store.Type
-	hash collection.Hash // only the collection that matches typ is in use
-	list collection.List
-	set  collection.Set
-	zset collection.SortedSet
+	size   int // total size of the current key's commands; tracked only if oversized is set
+	rec    store.Record
+	open   bool // rec is being built; it is complete once the next key starts
+	typ    store.Type
+	hash   collection.Hash // only the collection that matches typ is in use
+	list   collection.List
+	set    collection.Set
+	zset   collection.SortedSet
+	stream streamReader
 }
 
 func (k *keyReader) begin(db int, version uint64, args [][]byte) error {
@@ -174,6 +178,9 @@ func (k *keyReader) begin(db int, version uint64, args [][]byte) error {
 		k.typ, k.set = store.TypeSet, collection.SetOf(empty, k.seed)
 	case "ZADD":
 		k.typ, k.zset = store.TypeSortedSet, collection.SortedSetOf(empty, k.seed)
+	case "XSETID":
+		k.typ = store.TypeStream
+		return k.stream.begin(args[2:], k.seed)
 	default:
 		return fmt.Errorf("%w: unknown key type", ErrNewerSnapshot)
 	}
@@ -223,6 +230,8 @@ func (k *keyReader) extend(args [][]byte) (err error) {
 		}
 	case name == "ZADD" && k.typ == store.TypeSortedSet:
 		ok = k.addMembers(rest)
+	case k.typ == store.TypeStream:
+		ok = k.stream.extend(name, rest)
 	}
 	if err != nil || !ok {
 		return fmt.Errorf("%w: malformed collection record", ErrBadSnapshot)
@@ -289,6 +298,11 @@ func (k *keyReader) end() error {
 		k.rec.Value = store.CollectionValue(k.typ, k.set.Body())
 	case store.TypeSortedSet:
 		k.rec.Value = store.CollectionValue(k.typ, k.zset.Body())
+	case store.TypeStream:
+		if !k.stream.SetState(k.stream.state) {
+			return errBadStream
+		}
+		k.rec.Value = store.CollectionValue(k.typ, k.stream.Body())
 	case store.TypeString, store.TypeNone:
 	}
 	return call(k.done, k.rec)

@@ -473,7 +473,7 @@ func (b *blockReader) readRecord() (kind byte, version uint64, cmd []byte, err e
 // parseCommand splits a command written by keyWriter into arguments that alias cmd.
 func parseCommand(cmd []byte, args [][]byte) ([][]byte, error) {
 	n, cmd, ok := parseLength(cmd, '*')
-	if !ok || n > cap(args) {
+	if !ok {
 		return nil, ErrBadSnapshot
 	}
 	for range n {

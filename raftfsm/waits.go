@@ -59,9 +59,12 @@ func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all
 		keys, work := a.store.ReadyKeys(events)
 		a.work += work
 		for _, p := range keys {
-			for served := true; served; {
+			var last *store.Waiter
+			for more := true; more; more = last != nil {
 				taken := a.store.Update(timestamp, seed, func(tx *store.Tx) {
-					served = a.serveNext(tx, p)
+					if last = tx.NextWaiter(p, last); last != nil {
+						a.serveWaiter(tx, last, p.Key)
+					}
 					a.work += tx.Work()
 				})
 				next = append(next, taken...)
@@ -72,18 +75,13 @@ func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all
 	return all
 }
 
-// serveNext runs the first waiter blocked on key p and reports whether there was one.
-func (a *applier) serveNext(tx *store.Tx, p store.WaitKey) bool {
-	w := tx.NextWaiter(p)
-	if w == nil {
-		return false
-	}
+// serveWaiter runs and releases a waiter whose key is ready.
+func (a *applier) serveWaiter(tx *store.Tx, w *store.Waiter, key string) {
 	c := command.Call{Spec: a.lookup(w.Command), DB: w.DB, User: w.User}
-	c.Args = c.Spec.Do.Wait(w.Args).ForKey([]byte(p.Key))
+	c.Args = c.Spec.Do.Wait(w.Args).ForKey([]byte(key))
 	reply := a.write(tx, &c)
 	tx.RemoveWaiter(w.ID)
 	a.ended = append(a.ended, endedWait{id: w.ID, outcome: command.Replied, reply: reply})
-	return true
 }
 
 // endWaits reports the waiters released by the last unit.
@@ -173,7 +171,7 @@ func (b *blockReader) readWaiter(databases int, v *visitor) error {
 		return err
 	}
 	c.Spec = v.lookup(name)
-	if c.Spec == nil || c.Spec.Do.Wait == nil || !c.Spec.Accepts(len(c.Args)) || c.Spec.Do.Check(c.Args) != nil {
+	if c.Spec == nil || !c.MayBecomeWaiter() {
 		return fmt.Errorf("%w: waiter is not a valid blocking command", ErrBadSnapshot)
 	}
 	return v.waiter(id, &c, since)

@@ -59,6 +59,9 @@ func (c *client) route(s *step) {
 		c.runLocal(s)
 	case command.RouteRead:
 		s.kind, s.tracked = stepRead, c.sess.track.tracksReads()
+		if c.runIfBlocking(s) {
+			return
+		}
 		// A tracked read must not be forwarded to the master along with writes.
 		alone := c.state.role.Forward && c.sess.track.on
 		c.addStep(s, !s.call.Spec.Has(command.FlagFast) || len(s.call.Args) > maxInlineArgs || alone)
@@ -103,11 +106,9 @@ func (c *client) addLogStep(s *step) {
 		c.reject(s.call.entry, err, s.muted)
 		return
 	}
-	if s.call.Spec.Do.Wait != nil {
-		c.runBlocking(s)
-		return
+	if !c.runIfBlocking(s) {
+		c.addStep(s, false)
 	}
-	c.addStep(s, false)
 }
 
 // next reports whether the next reply is suppressed. It consumes a pending CLIENT REPLY SKIP.

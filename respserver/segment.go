@@ -35,8 +35,9 @@ type step struct {
 	rejected bool          // the command was not executed, and reply holds the error
 	runTime  time.Duration // execution time; 0 if too short to measure
 
-	tracked bool    // the keys that the step reads are tracked for invalidation
-	waiter  *waiter // set for blocking commands
+	tracked bool         // the keys that the step reads are tracked for invalidation
+	waiter  *waiter      // set for a blocking write
+	read    *blockedRead // set for a blocking read
 }
 
 func (s *step) request() command.Request {
@@ -176,6 +177,8 @@ func (g *segment) run(r *store.Reader) {
 			continue
 		case s.kind == stepExec:
 			s.reply = s.tx.exec.Read(r, g)
+		case s.read != nil:
+			s.reply = s.read.attempt(&s.call.Call, r, g)
 		case s.call.WantsFrozen(r):
 			s.kind = stepFrozen
 			continue
@@ -328,13 +331,17 @@ func (c *client) runSegment() {
 		return
 	}
 	g.executing = true
-	if g.logSteps > 0 || c.forwardsReads() {
+	switch {
+	case g.steps[0].read != nil:
+		g.timing.reason = waitConfirmation
+		c.runBlockedRead(&g.steps[0])
+	case g.logSteps > 0 || c.forwardsReads():
 		g.timing.reason = waitLog
 		if !c.state.role.Master {
 			g.timing.reason = waitMaster
 		}
 		c.runViaLog()
-	} else {
+	default:
 		g.timing.reason = waitConfirmation
 		c.runReads()
 	}
@@ -373,23 +380,40 @@ func (c *client) runViaLog() {
 // view, so that large replies do not accumulate.
 func (c *client) runReads() {
 	g := &c.seg
-	if !c.state.awaitReadBarrier() {
-		g.fail(0, len(g.steps), errMasterDownReply)
+	if !c.beginReads() {
 		c.encode(0, len(g.steps))
 		return
+	}
+	for g.cursor.to < len(g.steps) && c.replies.err == nil {
+		c.readNextChunk()
+		c.encode(g.cursor.from, g.cursor.to)
+	}
+}
+
+// beginReads waits until the segment's reads may run. If they may not, it sets their replies and
+// returns false.
+func (c *client) beginReads() bool {
+	g := &c.seg
+	if !c.state.awaitReadBarrier() {
+		g.fail(0, len(g.steps), errMasterDownReply)
+		return false
 	}
 	if c.sess.track.on {
 		c.pushes.sendInvalidations() // these reads will see the changes, so invalidate first
 		c.sess.track.remember(g.steps)
 	}
-	for g.cursor.to = 0; g.cursor.to < len(g.steps) && c.replies.err == nil; {
-		g.cursor.from, g.cursor.to = g.cursor.to, g.chunkEnd(g.cursor.to)
-		c.readChunk()
-		if !c.retryThrottled(g.cursor.from, c.readChunk) {
-			g.cursor.to = len(g.steps)
-			g.fail(g.cursor.from, g.cursor.to, errThrottledReply)
-		}
-		c.encode(g.cursor.from, g.cursor.to)
+	g.cursor.to = 0
+	return true
+}
+
+// readNextChunk advances the cursor to the next steps that share a view, and executes them.
+func (c *client) readNextChunk() {
+	g := &c.seg
+	g.cursor.from, g.cursor.to = g.cursor.to, g.chunkEnd(g.cursor.to)
+	c.readChunk()
+	if !c.retryThrottled(g.cursor.from, c.readChunk) {
+		g.cursor.to = len(g.steps)
+		g.fail(g.cursor.from, g.cursor.to, errThrottledReply)
 	}
 }
 

@@ -3,6 +3,7 @@ package respserver
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -15,12 +16,15 @@ import (
 // how each command completes, and the local state machine reports the result to Waiters. It is safe
 // for concurrent use.
 type Waiters struct {
-	cfg WaitersConfig
+	cfg     WaitersConfig
+	reading atomic.Bool // mu.reads is not empty
 
 	mu struct {
 		sync.Mutex
 		last uint64 // most recently assigned Seq
 		open map[store.WaitID]*waiter
+		// reads holds the blocked reads, which have no ID.
+		reads map[databaseKey]map[*waiter]struct{}
 	}
 }
 
@@ -38,12 +42,13 @@ type WaitersConfig struct {
 // NewWaiters returns an empty set of waiters.
 func NewWaiters(cfg WaitersConfig) *Waiters {
 	w := &Waiters{cfg: cfg}
-	w.mu.open = map[store.WaitID]*waiter{}
+	w.mu.open, w.mu.reads = map[store.WaitID]*waiter{}, map[databaseKey]map[*waiter]struct{}{}
 	return w
 }
 
 type waiter struct {
 	id      store.WaitID
+	read    *blockedRead    // set instead of id for a read
 	result  chan waitResult // buffered; receives exactly one result
 	wake    func()          // called after the result is sent
 	blocked bool            // known to be blocked; guarded by Waiters.mu
@@ -84,8 +89,12 @@ func (w *Waiters) Ended(id store.WaitID, o command.Outcome, reply resp.Value) {
 	}
 }
 
-// Lost marks all waiters as in doubt. It is called when the node has skipped part of the log.
-func (w *Waiters) Lost() { w.failInDoubt(func(*waiter) bool { return true }) }
+// Lost marks all waiters as in doubt and wakes all blocked reads. It is called when the node has
+// skipped part of the log.
+func (w *Waiters) Lost() {
+	w.failInDoubt(func(*waiter) bool { return true })
+	w.Changed(0, []store.Event{{Class: store.ClassFlushed}})
+}
 
 // Deposed marks the blocked waiters as in doubt. It is called when the node stops being master.
 // Waiters that are still being submitted may reach the next master.
@@ -148,16 +157,26 @@ const (
 	cancelRetryInterval = 20 * time.Millisecond
 )
 
-// runBlocking executes a blocking command. The client's later commands wait for it.
-func (c *client) runBlocking(s *step) {
-	if !c.runSegmentBefore(s.call.entry, s.muted) {
-		return
+// runIfBlocking executes s and returns true if it may block. The client's later commands then wait
+// for it.
+func (c *client) runIfBlocking(s *step) bool {
+	if s.call.Spec.Do.Wait == nil {
+		return false
 	}
-	if c.srv.cfg.Waiters != nil {
+	wait, blocks := s.call.Wait()
+	if !blocks || !c.runSegmentBefore(s.call.entry, s.muted) {
+		return blocks
+	}
+	switch {
+	case c.srv.cfg.Waiters == nil:
+	case s.kind == stepRead:
+		s.read = newBlockedRead(s.call.DB, wait)
+	default:
 		s.waiter = c.srv.cfg.Waiters.register(c.lc.interruptSleep)
 	}
 	c.seg.add(s)
 	c.runSegment()
+	return true
 }
 
 // await waits for a blocking step to complete, unless the log has already answered it.
@@ -206,7 +225,7 @@ func (c *client) sleep(x *waiter, timeout time.Duration) (e waitResult, why wake
 	defer c.replies.mu.Lock()
 	until := now() + timeout
 	woken, unblocked := c.lc.sleep(timeout, func() bool {
-		if role := c.srv.cfg.Roles.Role(); !role.actsAsMaster() {
+		if role := c.srv.cfg.Roles.Role(); x.read == nil && !role.actsAsMaster() {
 			// The role changed before the client blocked, so CloseClients may have spared it.
 			c.lc.unblock(wakeClosing)
 		}
@@ -227,6 +246,9 @@ func (c *client) sleep(x *waiter, timeout time.Duration) (e waitResult, why wake
 		why = wakeTimeout
 	case <-c.lc.ctx.Done():
 		why = wakeDisconnected
+	}
+	if x.read != nil {
+		return e, why
 	}
 	c.srv.cancelWaiter(x)
 	ctx, cancel := c.srv.cfg.Timeouts.WithTimeout(context.Background(), cancelTimeout)

@@ -18,13 +18,15 @@ import (
 type WaitID struct{ Process, Seq uint64 }
 
 // Waiter is an immutable record of a blocked call that is waiting for one of its keys to hold a
-// value of a given type.
+// value of a given type. A waiter of TypeStream instead waits until its consumer group has entries
+// to deliver or no longer exists.
 type Waiter struct {
 	ID      WaitID
 	Since   uint64 // operation number set by Tx.Wait; the lowest is served first
 	DB      int
 	Type    Type
 	Keys    []string // without duplicates
+	Group   []byte   // the consumer group, for TypeStream
 	User    string
 	Command string // canonical command name
 	Args    [][]byte
@@ -105,7 +107,7 @@ func (ws *waiters) remove(w *Waiter) {
 	for _, key := range w.Keys {
 		p := w.waitKey(key)
 		queue := ws.byKey[p]
-		at, _ := slices.BinarySearchFunc(queue, w.Since, func(x *Waiter, since uint64) int { return cmp.Compare(x.Since, since) })
+		at := indexIn(queue, w.Since)
 		switch {
 		case len(queue) == 1:
 			delete(ws.byKey, p)
@@ -118,6 +120,12 @@ func (ws *waiters) remove(w *Waiter) {
 	}
 	ws.digest -= w.hash()
 	ws.bytes -= w.size()
+}
+
+// indexIn returns the index of the first waiter in a queue whose Since is at least since.
+func indexIn(queue []*Waiter, since uint64) int {
+	at, _ := slices.BinarySearchFunc(queue, since, func(w *Waiter, since uint64) int { return cmp.Compare(w.Since, since) })
+	return at
 }
 
 // list returns all waiters in unspecified order.
@@ -167,18 +175,42 @@ func (tx *Tx) RemoveWaiters(process uint64) (removed []WaitID) {
 	return removed
 }
 
-// NextWaiter returns the first waiter in the queue for p. It returns nil if the queue is empty or
-// the key does not hold a value of the awaited type. As a side effect, it selects database p.DB.
-func (tx *Tx) NextWaiter(p WaitKey) *Waiter {
+// NextWaiter returns the first waiter in the queue for p that can be served, or nil if there is
+// none. If after is not nil, it considers only younger waiters. As a side effect, it selects
+// database p.DB.
+func (tx *Tx) NextWaiter(p WaitKey, after *Waiter) *Waiter {
 	tx.Select(p.DB)
 	queue := tx.store.waiters.byKey[p]
+	if after != nil {
+		queue = queue[indexIn(queue, after.Since+1):]
+	}
 	if len(queue) == 0 {
 		return nil
 	}
-	if e := tx.Peek([]byte(p.Key)); e == nil || e.Type() != p.Type {
-		return nil
+	e := tx.Peek([]byte(p.Key))
+	switch hasType := e != nil && e.Type() == p.Type; {
+	case p.Type == TypeStream && hasType:
+		return tx.nextConsumer(e, queue)
+	case p.Type == TypeStream || hasType:
+		return queue[0]
 	}
-	return queue[0]
+	return nil
+}
+
+// nextConsumer returns the first waiter whose group in the stream e has entries to deliver or does
+// not exist.
+func (tx *Tx) nextConsumer(e *Entry, queue []*Waiter) *Waiter {
+	s := tx.Borrow(e).Stream()
+	for i, w := range queue {
+		if tx.work += waiterWork; i > 0 && string(w.Group) == string(queue[i-1].Group) {
+			continue
+		}
+		tx.work += ChangeWork
+		if g, found := s.Group(w.Group); !found || s.SearchAfter(g.LastID) < s.Len() {
+			return w
+		}
+	}
+	return nil
 }
 
 // WaiterCount returns the number of waiters. It is lock-free.
@@ -196,9 +228,10 @@ func (s *Store) WaitIDs() []WaitID {
 	return slices.AppendSeq(make([]WaitID, 0, len(s.waiters.byID)), maps.Keys(s.waiters.byID))
 }
 
-// ReadyKeys returns the keys that appear in the events and have waiters that can now be served. The
+// ReadyKeys returns the keys that appear in the events and have waiters that may now be served. The
 // keys are in event order, without duplicates. The second result is the extra work of scanning the
-// waiters after SWAPDB, which can be large. ReadyKeys is lock-free if there are no waiters.
+// waiters after a flush or SWAPDB, which can be large. ReadyKeys is lock-free if there are no
+// waiters.
 func (s *Store) ReadyKeys(events []Event) (ready []WaitKey, work int64) {
 	if s.WaiterCount() == 0 {
 		return nil, 0
@@ -207,7 +240,7 @@ func (s *Store) ReadyKeys(events []Event) (ready []WaitKey, work int64) {
 	defer s.mu.RUnlock()
 	seen, swapped := map[WaitKey]bool{}, map[int]bool{}
 	add := func(p WaitKey) {
-		if !seen[p] {
+		if len(s.waiters.byKey[p]) > 0 && !seen[p] {
 			seen[p] = true
 			ready = append(ready, p)
 		}
@@ -215,12 +248,11 @@ func (s *Store) ReadyKeys(events []Event) (ready []WaitKey, work int64) {
 	for i := range events {
 		e := &events[i]
 		if e.Class != ClassFlushed {
-			if p := (WaitKey{DB: e.DB, Type: s.typeAt(e.DB, e.Key), Key: e.Key}); len(s.waiters.byKey[p]) > 0 {
-				add(p)
-			}
+			add(WaitKey{DB: e.DB, Type: TypeStream, Key: e.Key})
+			add(WaitKey{DB: e.DB, Type: s.typeAt(e.DB, e.Key), Key: e.Key})
 			continue
 		}
-		if !swapped[e.DB] && s.dbs[e.DB].keys.len > 0 {
+		if !swapped[e.DB] {
 			swapped[e.DB] = true
 			work += LookupWork * int64(len(s.waiters.byKey))
 			for _, p := range s.readyKeysIn(e.DB) {
@@ -238,12 +270,12 @@ func (s *Store) typeAt(db int, key string) Type {
 	return TypeNone
 }
 
-// readyKeysIn returns the keys in database db whose waiters can be served, starting with the key
+// readyKeysIn returns the keys in database db whose waiters may be served, starting with the key
 // that has the oldest waiter.
 func (s *Store) readyKeysIn(db int) (ready []WaitKey) {
 	all := s.waiters.byKey
 	for p := range all {
-		if p.DB == db && s.typeAt(db, p.Key) == p.Type {
+		if p.DB == db && (p.Type == TypeStream || s.typeAt(db, p.Key) == p.Type) {
 			ready = append(ready, p)
 		}
 	}

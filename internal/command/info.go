@@ -69,7 +69,7 @@ func (k *Keys) info() resp.Value {
 	if k.Keyword != "" {
 		begin = typed("keyword", field{"keyword", k.Keyword}, field{"startfrom", int64(k.First)})
 	}
-	find := typed("range", field{"lastkey", int64(k.Last)}, field{"keystep", int64(k.Step)}, field{"limit", int64(0)})
+	find := typed("range", field{"lastkey", int64(k.Last)}, field{"keystep", int64(k.Step)}, field{"limit", int64(k.Limit)})
 	if k.KeyNum > 0 {
 		find = typed("keynum", field{"keynumidx", int64(0)}, field{"firstkey", int64(k.KeyNum)}, field{"keystep", int64(k.Step)})
 	}

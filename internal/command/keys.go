@@ -10,8 +10,8 @@ import (
 // DataSpecs returns all commands that read or modify keys. memorySubs are extra MEMORY subcommands.
 func DataSpecs(memorySubs ...*Spec) []*Spec {
 	return withTestLevel(slices.Concat(
-		StringSpecs(), KeySpecs(memorySubs...), HashSpecs(), ListSpecs(), SetSpecs(), SortedSetSpecs(), GeoSpecs(), BitmapSpecs(),
-		HyperLogLogSpecs(), SortSpecs(), ScriptSpecs(),
+		StringSpecs(), KeySpecs(memorySubs...), HashSpecs(), ListSpecs(), SetSpecs(), SortedSetSpecs(), StreamSpecs(), GeoSpecs(),
+		BitmapSpecs(), HyperLogLogSpecs(), SortSpecs(), ScriptSpecs(),
 	))
 }
 

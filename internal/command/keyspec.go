@@ -87,6 +87,8 @@ func (k *Keys) span(args [][]byte) (first, last, step int) {
 			return 0, -1, 1
 		}
 		last = first + (int(n)-1)*step
+	case k.Limit > 0:
+		last = first + (len(args)-first)/k.Limit - 1
 	case k.Last < 0:
 		last = len(args) + k.Last
 	default:

@@ -86,6 +86,9 @@ type Keys struct {
 	// last key, relative to First. A negative Last counts from the end (-1 is the last argument).
 	// Step is the distance between keys.
 	First, Last, Step int
+	// Limit, if positive, means that the keys are only the first 1/Limit of the arguments from the
+	// first key on. Last must then be -1.
+	Limit int
 	// KeyNum, if positive, means that the argument at First is the number of keys and that the keys
 	// start at First+KeyNum.
 	KeyNum int
@@ -194,7 +197,7 @@ type Handler struct {
 	Script func(sc *ScriptContext, args [][]byte) resp.Value
 	// scriptSource is set if the first argument is the script's source code, not its name.
 	scriptSource bool
-	// Wait, if not nil, describes what a blocking call should wait for if Apply returns a null
+	// Wait, if not nil, describes what a call should wait for if Apply or Read returns a null
 	// reply.
 	Wait func(args [][]byte) Wait
 	// Local executes the command on the connection or node. It is set for RouteLocal.

@@ -215,7 +215,7 @@ func asOne(args []Argument) Argument {
 }
 
 func (p *syntaxParser) argument(word string) Argument {
-	if p.lexBounds && slices.Contains([]string{"start", "stop", "min", "max"}, word) {
+	if p.lexBounds && slices.Contains([]string{"start", "stop", "end", "min", "max"}, word) {
 		return Argument{Name: word, Type: "string", Key: -1}
 	}
 	return Argument{Name: word, Type: cmp.Or(argumentTypes[word], "string"), Key: -1}

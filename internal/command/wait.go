@@ -10,12 +10,16 @@ import (
 
 // Wait describes what a blocked call is waiting for.
 type Wait struct {
-	Type store.Type // type of value that the call pops
-	Keys [][]byte   // keys that the call waits on
+	Type  store.Type // type of value that the call consumes
+	Keys  [][]byte   // keys that the call waits on; empty if the call does not ask to block
+	Group []byte     // see store.Waiter
 	// Timeout is the maximum time to block, or 0 for no limit. The client's node enforces it.
 	Timeout time.Duration
-	// ForKey returns the same call restricted to one of the keys.
+	// ForKey returns the call to execute when the given key is ready. It is set for writes.
 	ForKey func(key []byte) [][]byte
+	// Resume returns the call to repeat whenever a key changes, given the state in which the call
+	// found no data. It is set for reads.
+	Resume func(r *store.Reader) [][]byte
 }
 
 // Waits is like Writes, but for a command that blocks until one of its keys has data. The timeout
@@ -63,14 +67,33 @@ func parseTimeout(arg []byte) (time.Duration, error) {
 	return time.Duration(min(ms, maxTimeout.Milliseconds())) * time.Millisecond, nil
 }
 
-// Waiter converts the call to a store.Waiter. The result shares no memory with c.
+// Wait returns what the call waits for if it finds no data. ok is false if the call never blocks.
+// The arguments must have passed Handler.Check.
+func (c *Call) Wait() (w Wait, ok bool) {
+	if c.Spec.Do.Wait != nil {
+		w = c.Spec.Do.Wait(c.Args)
+	}
+	return w, len(w.Keys) > 0
+}
+
+// MayBecomeWaiter reports whether the call is a write with valid arguments that may block.
+func (c *Call) MayBecomeWaiter() bool {
+	if do := &c.Spec.Do; do.Wait == nil || do.Apply == nil || !c.Spec.Accepts(len(c.Args)) || do.Check(c.Args) != nil {
+		return false
+	}
+	_, ok := c.Wait()
+	return ok
+}
+
+// Waiter converts a call for which MayBecomeWaiter is true to a store.Waiter. The result shares no
+// memory with c.
 func (c *Call) Waiter(id store.WaitID) store.Waiter {
 	args := make([][]byte, len(c.Args))
 	for i, a := range c.Args {
 		args[i] = clone(a)
 	}
 	wait := c.Spec.Do.Wait(args)
-	w := store.Waiter{ID: id, DB: c.DB, Type: wait.Type, User: c.User, Command: c.Spec.FullName(), Args: args}
+	w := store.Waiter{ID: id, DB: c.DB, Type: wait.Type, Group: wait.Group, User: c.User, Command: c.Spec.FullName(), Args: args}
 	seen := make(map[string]bool, len(wait.Keys))
 	for _, key := range wait.Keys {
 		if name := string(key); !seen[name] {

@@ -38,7 +38,7 @@ func (n *Node) openState(cfg *config.Config, args *Config, table *command.Table)
 		Log:        n.log,
 		Sink:       n,
 		Guard:      n.crashLoop,
-		Watch:      []raftfsm.Watcher{respserver.NewInvalidator(n.tracked), n.messages},
+		Watch:      []raftfsm.Watcher{respserver.NewInvalidator(n.tracked), n.messages, n.waits},
 		OnSettings: func(s store.Settings) { n.messages.Select(s.NotifyEvents) },
 		Waits:      n.waits,
 		Called: func(by int64, c *command.Call, reply resp.Value, work int64) {

@@ -203,7 +203,7 @@ func (d *decoder) unit() (r command.Request) {
 			if err := r.Spec.Do.Check(r.Args); err != nil {
 				d.reject(err)
 			}
-			if waits && (r.Spec.Do.Wait == nil || r.Wait.Process == 0) {
+			if waits && (!r.MayBecomeWaiter() || r.Wait.Process == 0) {
 				d.Fail()
 			}
 		}

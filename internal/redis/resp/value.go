@@ -36,6 +36,7 @@ const (
 	KindPairs                 // an array of two-element arrays in RESP3, a flat array in RESP2
 	KindBigNumber             // "(digits" in RESP3, a bulk string in RESP2
 	KindFormatted             // like KindVerbatim, with a custom format that RESP2 omits
+	KindNestedMap             // "%n" in RESP3, an array of two-element arrays in RESP2
 )
 
 // Value is a reply. It is immutable, cheap to copy, and safe for concurrent use. A bulk string
@@ -173,6 +174,9 @@ func Array(values ...Value) Value { return aggregate(KindArray, values) }
 
 // Map returns a map reply of alternating keys and values, in order. It takes ownership of pairs.
 func Map(pairs ...Value) Value { return aggregate(KindMap, pairs) }
+
+// NestedMap is like Map, but in RESP2 each key and its value form a nested array.
+func NestedMap(pairs ...Value) Value { return aggregate(KindNestedMap, pairs) }
 
 // Set returns a set reply. It takes ownership of values.
 func Set(values ...Value) Value { return aggregate(KindSet, values) }
@@ -346,12 +350,15 @@ func (v Value) append3(dst []byte) []byte {
 
 // AppendHeader appends the header of an aggregate reply.
 func (v Value) AppendHeader(dst []byte, proto int) []byte {
-	if proto < 3 {
-		return redcon.AppendArray(dst, v.elems.n)
-	}
 	mark, n := byte('*'), v.elems.n
+	if proto < 3 {
+		if v.kind == KindNestedMap {
+			n /= 2
+		}
+		return redcon.AppendArray(dst, n)
+	}
 	switch v.kind {
-	case KindMap:
+	case KindMap, KindNestedMap:
 		mark, n = '%', n/2
 	case KindSet:
 		mark = '~'
@@ -374,10 +381,10 @@ func AppendMessage(dst []byte, proto int, names []string, payload []byte) []byte
 	return redcon.AppendBulk(dst, payload)
 }
 
-// AppendElemPrefix appends any prefix that element i of an aggregate needs. In RESP3, each pair of
-// a KindPairs reply is a nested array.
+// AppendElemPrefix appends any prefix that element i of an aggregate needs, which is the header of
+// a nested array for KindPairs in RESP3 and for KindNestedMap in RESP2.
 func (v Value) AppendElemPrefix(dst []byte, i, proto int) []byte {
-	if v.kind == KindPairs && proto >= 3 && i%2 == 0 {
+	if (v.kind == KindPairs && proto >= 3 || v.kind == KindNestedMap && proto < 3) && i%2 == 0 {
 		dst = append(dst, "*2\r\n"...)
 	}
 	return dst

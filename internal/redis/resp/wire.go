@@ -26,7 +26,7 @@ func (v Value) AppendWire(dst []byte) []byte {
 		return binary.BigEndian.AppendUint64(dst, uint64(v.num)) // IEEE 754 bits
 	case KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted:
 		return append(binary.AppendUvarint(dst, uint64(len(v.str))), v.str...)
-	case KindArray, KindMap, KindSet, KindPairs, KindPush:
+	case KindArray, KindMap, KindSet, KindPairs, KindNestedMap, KindPush:
 		return v.appendWireElems(binary.AppendUvarint(dst, uint64(v.Len())))
 	default: // no payload
 		return dst
@@ -50,7 +50,7 @@ func (v Value) WireSize() int {
 		return 1 + 8
 	case KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted:
 		return 1 + uvarintSize(uint64(len(v.str))) + len(v.str)
-	case KindArray, KindMap, KindSet, KindPairs, KindPush:
+	case KindArray, KindMap, KindSet, KindPairs, KindNestedMap, KindPush:
 		size := 1 + uvarintSize(uint64(v.Len()))
 		for e := range v.All() {
 			size += e.WireSize()
@@ -113,12 +113,12 @@ func (w *wireReader) value(depth int) Value {
 		w.b = w.b[8:]
 	case KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted:
 		v.str = w.text()
-	case KindArray, KindMap, KindSet, KindPairs, KindPush:
+	case KindArray, KindMap, KindSet, KindPairs, KindNestedMap, KindPush:
 		v = aggregate(v.kind, w.elements(depth))
 	default:
 		return w.fail()
 	}
-	if w.bad || (v.kind == KindMap || v.kind == KindPairs) && v.elems.n%2 != 0 || v.kind == KindFormatted && len(v.str) < formatBytes {
+	if w.bad || (v.kind == KindMap || v.kind == KindPairs || v.kind == KindNestedMap) && v.elems.n%2 != 0 || v.kind == KindFormatted && len(v.str) < formatBytes {
 		return w.fail()
 	}
 	return v

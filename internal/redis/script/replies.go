@@ -40,6 +40,8 @@ func (r *runner) toLuaRESP2(v resp.Value) lua.Value {
 		return r.state.NewStringFromBytes(v.Bytes())
 	case resp.KindMap, resp.KindSet, resp.KindPairs:
 		return r.arrayTable(v)
+	case resp.KindNestedMap:
+		return r.pairsTable(v)
 	default: // null bulk string or null array
 		return lua.Bool(false)
 	}
@@ -60,7 +62,7 @@ func (r *runner) toLuaRESP3(v resp.Value) lua.Value {
 		t.SetField("string", r.state.NewStringFromBytes(v.Bytes()))
 		t.SetField("format", lua.String("txt"))
 		return r.fieldTable("verbatim_string", lua.TableValue(t))
-	case resp.KindMap:
+	case resp.KindMap, resp.KindNestedMap:
 		return r.fieldTable("map", lua.TableValue(r.mapTable(v)))
 	case resp.KindSet:
 		t := r.state.NewTable(0, 0)

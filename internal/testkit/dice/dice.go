@@ -26,6 +26,7 @@ var groups = [][]generator{
 	listGenerators,
 	setGenerators,
 	sortedSetGenerators,
+	streamGenerators,
 	geoGenerators,
 	bitGenerators,
 	hllGenerators,
@@ -47,7 +48,7 @@ func (d Dice) Command() []string {
 func (d Dice) pick(choices ...string) string { return choices[d.IntN(len(choices))] }
 
 // types holds the key name prefix for each data type.
-const types = "sbplhxz" // string, bitmap, HyperLogLog, list, hash, set, sorted set
+const types = "sbplhxzt" // string, bitmap, HyperLogLog, list, hash, set, sorted set, stream
 
 // key returns a random key of any type.
 func (d Dice) key() string { return types[d.IntN(len(types)):][:1] + d.pick("1", "2", "3") }

@@ -1,0 +1,155 @@
+package respserver
+
+import (
+	"time"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// A blocking read, such as XREAD with BLOCK, consumes nothing, so it is not part of the replicated
+// state. The node repeats the read whenever one of its keys changes, which also works on replicas.
+
+// blockedRead is the part of a waiter that only reads have.
+type blockedRead struct {
+	keys []databaseKey
+	wait command.Wait
+	// retry is the call to repeat. Its Spec is nil until the first attempt has found no data.
+	retry command.Call
+}
+
+type databaseKey struct {
+	db  int
+	key string
+}
+
+// Watching reports whether any reads are blocked. It costs a single atomic load.
+func (w *Waiters) Watching() bool { return w.reading.Load() }
+
+// Changed wakes the reads that are blocked on the keys in events.
+func (w *Waiters) Changed(_ int64, events []store.Event) {
+	var woken []*waiter
+	w.mu.Lock()
+	for i := range events {
+		if e := &events[i]; e.Class == store.ClassFlushed {
+			woken = w.takeAllReads(woken)
+		} else {
+			woken = w.takeReads(woken, databaseKey{e.DB, e.Key})
+		}
+	}
+	w.mu.Unlock()
+	for _, x := range woken {
+		x.complete(waitResult{})
+	}
+}
+
+// takeReads unregisters the reads that are blocked on a key and appends them to dst. The caller
+// must hold w.mu.
+func (w *Waiters) takeReads(dst []*waiter, key databaseKey) []*waiter {
+	for x := range w.mu.reads[key] {
+		w.unwatchLocked(x)
+		dst = append(dst, x)
+	}
+	return dst
+}
+
+func (w *Waiters) takeAllReads(dst []*waiter) []*waiter {
+	for key := range w.mu.reads {
+		dst = w.takeReads(dst, key)
+	}
+	return dst
+}
+
+// watch returns a waiter that completes when one of the keys of a read changes.
+func (w *Waiters) watch(read *blockedRead, wake func()) *waiter {
+	x := &waiter{read: read, result: make(chan waitResult, 1), wake: wake}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, key := range read.keys {
+		if w.mu.reads[key] == nil {
+			w.mu.reads[key] = map[*waiter]struct{}{}
+		}
+		w.mu.reads[key][x] = struct{}{}
+	}
+	w.reading.Store(true)
+	return x
+}
+
+func (w *Waiters) unwatch(x *waiter) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.unwatchLocked(x)
+}
+
+func (w *Waiters) unwatchLocked(x *waiter) {
+	for _, key := range x.read.keys {
+		if delete(w.mu.reads[key], x); len(w.mu.reads[key]) == 0 {
+			delete(w.mu.reads, key)
+		}
+	}
+	w.reading.Store(len(w.mu.reads) > 0)
+}
+
+func newBlockedRead(db int, wait command.Wait) *blockedRead {
+	b := &blockedRead{wait: wait, keys: make([]databaseKey, len(wait.Keys))}
+	for i, key := range wait.Keys {
+		b.keys[i] = databaseKey{db, string(key)}
+	}
+	return b
+}
+
+// attempt executes the read. The reply is a null array if it should go on waiting.
+func (b *blockedRead) attempt(c *command.Call, r *store.Reader, o command.Observer) resp.Value {
+	if b.retry.Spec == nil {
+		reply := c.Read(r, o)
+		if reply.Kind() == resp.KindNullArray {
+			b.retry = *c
+			b.retry.Args = b.wait.Resume(r)
+		}
+		return reply
+	}
+	reply := b.retry.Read(r, o)
+	if len(b.keys) == 1 && reply.IsError() && resp.Error(reply.Bytes()) == resp.ErrWrongType {
+		return resp.NullArray // as in Redis, wait until the key has the right type again
+	}
+	return reply
+}
+
+// runBlockedRead executes a segment that consists of one blocking read.
+func (c *client) runBlockedRead(s *step) {
+	until := now() + s.read.wait.Timeout
+	for again := true; again; {
+		// Watch first, so that a change between the read and the sleep is not missed.
+		x := c.srv.cfg.Waiters.watch(s.read, c.lc.interruptSleep)
+		if c.beginReads() {
+			c.readNextChunk()
+		}
+		again = s.reply.Kind() == resp.KindNullArray && c.awaitChange(s, x, until)
+		c.srv.cfg.Waiters.unwatch(x)
+	}
+	c.encode(0, 1)
+}
+
+// awaitChange waits until a key of a blocked read changes, and reports whether that happened.
+// Otherwise it sets the step's final reply. until is ignored if the read has no timeout.
+func (c *client) awaitChange(s *step, x *waiter, until time.Duration) (changed bool) {
+	started, timeout := now(), time.Duration(0)
+	if s.read.wait.Timeout > 0 {
+		if timeout = until - started; timeout <= 0 {
+			return false
+		}
+	}
+	why := wakeDisconnected
+	if c.replies.flush() == nil { // do not delay earlier replies
+		_, why = c.sleep(x, timeout)
+	}
+	c.seg.timing.started += now() - started
+	switch {
+	case why == wakeError:
+		s.reply = errUnblockedReply
+	case why.closes():
+		s.reply, c.lc.closing = resp.None, true
+	}
+	return why == wakeNone
+}
