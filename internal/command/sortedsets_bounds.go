@@ -59,8 +59,8 @@ func parseScoreBound(text []byte, upper bool) (rangeBound, error) {
 }
 
 // parseLexBound parses a name prefixed with "[" (inclusive) or "(" (exclusive). "-" and "+" denote
-// the ends of the set. All members are assumed to have the same score. If they do not, Redis's
-// result is unspecified; Holdfast applies the range to the members with the lowest score.
+// the ends of the set. The names are assumed to be in ascending order, as they are if all members
+// have the same score. Otherwise the result is unspecified, as in Redis, but equal on all nodes.
 func parseLexBound(text []byte, upper bool) (rangeBound, error) {
 	switch {
 	case string(text) == "-":
@@ -74,12 +74,7 @@ func parseLexBound(text []byte, upper bool) (rangeBound, error) {
 	if exclusive != upper { // the bound lies after the member with this name
 		name = append(bytes.Clone(name), 0)
 	}
-	return func(z *collection.SortedSet) int {
-		if z.Len() == 0 {
-			return 0
-		}
-		return z.Search(z.At(0).Score, name)
-	}, nil
+	return func(z *collection.SortedSet) int { return z.SearchName(name) }, nil
 }
 
 // mirrored returns a bound that counts from the opposite end.

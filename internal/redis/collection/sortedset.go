@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"iter"
+	"sort"
 )
 
 // SortedSet is a set of members ordered by score, with ties broken bytewise by name. The zero
@@ -137,6 +138,19 @@ func (z *SortedSet) Back(i int) iter.Seq[Member] {
 func (z *SortedSet) Search(score float64, name []byte) int {
 	i, _ := z.t.search(scoreKey(score), name)
 	return i
+}
+
+// SearchName returns the index of the first member whose name is not less than the given one, or
+// Len() if there is none. If the names are not in ascending order, the index is unspecified, but it
+// depends only on the contents and does not decrease as the name increases.
+func (z *SortedSet) SearchName(name []byte) int {
+	if z.Len() == 0 {
+		return 0
+	}
+	if score := z.At(0).Score; score == z.At(z.Len()-1).Score {
+		return z.Search(score, name) // the same result, but faster
+	}
+	return sort.Search(z.Len(), func(i int) bool { return bytes.Compare(z.At(i).Name, name) >= 0 })
 }
 
 // Scan is like Hash.Scan but for sorted set members.

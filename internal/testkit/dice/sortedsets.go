@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// member returns a random member name, which may coincide with an option keyword.
-func (d Dice) member() string {
-	return d.pick("m1", "m2", "m3", "m4", "m5", "m6", "", "10", "x\x00y", "nx")
-}
+// memberNames are in ascending order. One of them coincides with an option keyword.
+var memberNames = []string{"", "10", "m1", "m2", "m3", "m4", "m5", "m6", "nx", "x\x00y"}
+
+func (d Dice) member() string { return d.pick(memberNames...) }
 
 // score returns a random score, which is occasionally invalid. It never returns -0, which Holdfast
 // normalizes to 0, or 1e999, because after Redis has parsed that value, SORT may reject valid
@@ -48,9 +48,15 @@ func (d Dice) sources() []string {
 		"AGGREGATE sum FOO", "LIMIT 2"))...)
 }
 
-// lexKey is the key of a sorted set whose scores are all 0. Redis leaves lexicographic ranges
-// unspecified if scores differ.
-const lexKey = "equal"
+// lexKey returns the key of a sorted set in which score order and name order agree. In other sorted
+// sets, the result of a lexicographic range depends on Redis's encoding.
+func (d Dice) lexKey() string { return d.pick("equal", "ascending") }
+
+// ascendingMember returns a score and a member for the key "ascending". Some scores are equal.
+func (d Dice) ascendingMember() []string {
+	i := d.IntN(len(memberNames))
+	return []string{strconv.Itoa(i*2/3 - 2), memberNames[i]}
+}
 
 var sortedSetGenerators = []generator{
 	func(d Dice) []string {
@@ -59,10 +65,13 @@ var sortedSetGenerators = []generator{
 	func(d Dice) []string {
 		return slices.Concat([]string{"ZADD", d.keyOf("z")}, d.scoreAndMember(), d.scoreAndMember(), d.scoreAndMember())
 	},
-	func(d Dice) []string { return []string{"ZADD", lexKey, "0", d.member(), "0", d.member()} },
+	func(d Dice) []string { return []string{"ZADD", "equal", "0", d.member(), "0", d.member()} },
+	func(d Dice) []string {
+		return slices.Concat([]string{"ZADD", "ascending"}, d.ascendingMember(), d.ascendingMember(), d.ascendingMember())
+	},
 	func(d Dice) []string { return []string{"ZINCRBY", d.keyOf("z"), d.score(), d.member()} },
 	func(d Dice) []string {
-		return with([]string{d.pick("ZREM", "ZMSCORE"), d.pick(d.keyOf("z"), lexKey)}, d.times(3, d.member)...)
+		return with([]string{d.pick("ZREM", "ZMSCORE"), d.pick(d.keyOf("z"), d.lexKey())}, d.times(3, d.member)...)
 	},
 	func(d Dice) []string {
 		return []string{d.pick("ZSCORE", "ZRANK", "ZREVRANK"), d.keyOf("z"), d.member()}
@@ -81,7 +90,7 @@ var sortedSetGenerators = []generator{
 		return slices.Concat([]string{"ZRANGE", d.keyOf("z"), d.scoreBound(), d.scoreBound(), "BYSCORE"}, d.options(2, "REV", "WITHSCORES"), d.limit())
 	},
 	func(d Dice) []string {
-		return slices.Concat([]string{"ZRANGE", lexKey, d.lexBound(), d.lexBound(), "BYLEX"}, d.options(1, "REV"), d.limit())
+		return slices.Concat([]string{"ZRANGE", d.lexKey(), d.lexBound(), d.lexBound(), "BYLEX"}, d.options(1, "REV"), d.limit())
 	},
 	func(d Dice) []string {
 		return with([]string{"ZREVRANGE", d.keyOf("z"), d.index(), d.index()}, d.options(1, "WITHSCORES")...)
@@ -91,17 +100,21 @@ var sortedSetGenerators = []generator{
 		return slices.Concat(command, d.options(1, "WITHSCORES"), d.limit())
 	},
 	func(d Dice) []string {
-		return with([]string{d.pick("ZRANGEBYLEX", "ZREVRANGEBYLEX"), lexKey, d.lexBound(), d.lexBound()}, d.limit()...)
+		return with([]string{d.pick("ZRANGEBYLEX", "ZREVRANGEBYLEX"), d.lexKey(), d.lexBound(), d.lexBound()}, d.limit()...)
 	},
 	func(d Dice) []string {
 		return []string{d.pick("ZCOUNT", "ZCOUNT", "ZREMRANGEBYSCORE"), d.keyOf("z"), d.scoreBound(), d.scoreBound()}
 	},
 	func(d Dice) []string {
-		return []string{d.pick("ZLEXCOUNT", "ZLEXCOUNT", "ZREMRANGEBYLEX"), lexKey, d.lexBound(), d.lexBound()}
+		return []string{d.pick("ZLEXCOUNT", "ZLEXCOUNT", "ZREMRANGEBYLEX"), d.lexKey(), d.lexBound(), d.lexBound()}
 	},
 	func(d Dice) []string { return []string{"ZREMRANGEBYRANK", d.keyOf("z"), d.index(), d.index()} },
 	func(d Dice) []string {
 		command := []string{"ZRANGESTORE", d.keyOf("z"), d.keyOf("z"), d.scoreBound(), d.scoreBound(), "BYSCORE"}
+		return slices.Concat(command, d.options(1, "REV"), d.limit())
+	},
+	func(d Dice) []string {
+		command := []string{"ZRANGESTORE", d.keyOf("z"), d.lexKey(), d.lexBound(), d.lexBound(), "BYLEX"}
 		return slices.Concat(command, d.options(1, "REV"), d.limit())
 	},
 	func(d Dice) []string {
