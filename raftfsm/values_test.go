@@ -46,7 +46,7 @@ func putValues(s *store.Store, n int, until int64) {
 func TestSnapshotsHoldValuesOfAllTypes(t *testing.T) {
 	r := newMaster(t)
 	until := r.fsm.Now() + 10_000
-	for _, n := range []int{1, 2, 64, 65, 1000} {
+	for _, n := range []int{1, 2, 64, 65, 400, 512, 1000} {
 		putValues(r.store, n, until)
 	}
 	encoded := r.snapshot()

@@ -162,7 +162,8 @@ func (b *builder) value() store.Value {
 	}
 }
 
-// rebuilt returns a value with the same contents as v, built in a different order.
+// rebuilt returns a value with the same contents as v, built in a different order unless the order
+// is part of the contents.
 func rebuilt(v store.Value, seed uint64, rnd *rand.Rand) store.Value {
 	text, m := contentsOf(v)
 	if m == nil {
@@ -170,7 +171,12 @@ func rebuilt(v store.Value, seed uint64, rnd *rand.Rand) store.Value {
 	}
 	b := newBuilder(v.Type(), collection.Body{}, seed)
 	names := m.sortedNames()
-	if v.Type() != store.TypeList {
+	if v.Type() == store.TypeHash { // the model's hashes are small
+		h := collection.HashOf(v.Body(), seed)
+		for i := range names {
+			names[i] = string(h.At(i).Name)
+		}
+	} else if v.Type() != store.TypeList {
 		rnd.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	}
 	for _, name := range names {

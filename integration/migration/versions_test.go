@@ -217,6 +217,9 @@ func (s *versionTest) compareAll(what string) {
 		}
 		for _, key := range replies[1].Strings() {
 			inspect := slices.DeleteFunc(differential.InspectCommands(key), func(args []string) bool { return args[0] == "PEXPIRETIME" })
+			if key == "timed" { // Redis and Valkey each reorder a hash with field TTLs in their own way
+				inspect = [][]string{{"HLEN", key}, {"HMGET", key, "a", "b", "c", "d"}}
+			}
 			if _, diff := s.Compare(s, inspect); diff != "" {
 				s.Fatalf("%s, database %s: %s", what, db, diff)
 			}

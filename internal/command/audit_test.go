@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/script"
 	"github.com/holdfast/holdfast/internal/testkit"
@@ -151,6 +152,9 @@ func (a *audit) load(t *testing.T) {
 		fill(":huge", slices.Concat(hugeElement(""), numbered(100, add[1:]...)[len(add)-1:], hugeElement("x"), hugeElement("y")))
 	}
 	a.do(t, "HSET", "hash:huge", huge, "1", "1", "1."+strings.Repeat("1", auditHuge()))
+	// The largest hash that is searched linearly. Any new field makes it sort its fields.
+	full := strings.Repeat("1", 60) + "%d"
+	a.do(t, append([]string{"HSET", "hash:full"}, numbered(collection.MaxSmallFields, full, full)...)...)
 	a.do(t, "COPY", "hash:many", "hash:expiring")
 	a.do(t, append([]string{"HEXPIRE", "hash:expiring", "1000", "FIELDS", "1000"}, numbered(1000, "%d")...)...)
 	a.do(t, "MSET", "string:small", "1", "string:huge", huge, "string:copied", copied, "string:digits", "1."+strings.Repeat("1", auditHuge()), huge, "1")

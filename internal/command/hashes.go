@@ -101,8 +101,40 @@ func parseFields(command string) func(args [][]byte) (fieldsOp, error) {
 	}
 }
 
+// stepWork is the cost of passing over one field in the linear search of a small hash.
+const stepWork = 4
+
+// spendSearches charges for n linear searches if a hash of the given length can be small.
+func spendSearches(r *store.Reader, length, n int) {
+	if length <= collection.MaxSmallFields {
+		r.Spend(stepWork * int64(length) * int64(n))
+	}
+}
+
+// findHash is like find for a hash in which the caller will look up n fields.
+func findHash(r *store.Reader, key []byte, n int) (*store.Entry, error) {
+	e, err := find(r, key, store.TypeHash)
+	if e != nil {
+		spendSearches(r, e.Len(), n)
+	}
+	return e, err
+}
+
+// storeHash is like storeCollection. It also charges for sorting a hash that is no longer small.
+func storeHash(tx *store.Tx, e *store.Entry, key []byte, h *collection.Hash, event string) {
+	if h.Sorted() && e != nil {
+		tx.Spend(manyWork*int64(e.Len()) + e.Size())
+	}
+	storeCollection(tx, e, key, store.TypeHash, h.Body(), event)
+}
+
 func hset(tx *store.Tx, op fieldsOp) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	searches := len(op.pairs) / 2
+	if searches > collection.MaxSmallFields {
+		searches = 0 // SetAll sorts the hash first
+	}
+	spendSearches(&tx.Reader, searches/2, searches) // among the new fields
+	e, err := findHash(&tx.Reader, op.key, searches)
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -111,12 +143,12 @@ func hset(tx *store.Tx, op fieldsOp) resp.Value {
 	}
 	h := tx.Edit(e).Hash()
 	added := h.SetAll(op.pairs)
-	storeCollection(tx, e, op.key, store.TypeHash, h.Body(), "hset")
+	storeHash(tx, e, op.key, &h, "hset")
 	return resp.Int(int64(added))
 }
 
 func hdel(tx *store.Tx, op namesOp) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	e, err := findHash(&tx.Reader, op.key, len(op.names))
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -126,13 +158,13 @@ func hdel(tx *store.Tx, op namesOp) resp.Value {
 	h := tx.Edit(e).Hash()
 	removed := h.DeleteAll(op.names)
 	if removed > 0 {
-		storeCollection(tx, e, op.key, store.TypeHash, h.Body(), "hdel")
+		storeHash(tx, e, op.key, &h, "hdel")
 	}
 	return resp.Int(int64(removed))
 }
 
 func hsetnx(tx *store.Tx, op fieldsOp) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	e, err := findHash(&tx.Reader, op.key, 1)
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -147,7 +179,7 @@ func hsetnx(tx *store.Tx, op fieldsOp) resp.Value {
 // The reply must not alias the field.
 func ofField(reply func(f collection.Field, found bool) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
 	return func(r *store.Reader, op namesOp) resp.Value {
-		e, err := find(r, op.key, store.TypeHash)
+		e, err := findHash(r, op.key, 1)
 		if err != nil {
 			return resp.Err(err)
 		}
@@ -157,7 +189,7 @@ func ofField(reply func(f collection.Field, found bool) resp.Value) func(r *stor
 }
 
 func hget(r *store.Reader, op namesOp) resp.Value {
-	e, err := find(r, op.key, store.TypeHash)
+	e, err := findHash(r, op.key, 1)
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -176,7 +208,7 @@ func valueOf(from picker, h *collection.Hash, name []byte) resp.Value {
 }
 
 func hmget(r *store.Reader, op namesOp) resp.Value {
-	e, err := find(r, op.key, store.TypeHash)
+	e, err := findHash(r, op.key, len(op.names))
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -230,6 +262,9 @@ func hscan(r *store.Reader, op scanOp) resp.Value {
 	}
 	from := pick(r, e, int64(op.count))
 	h, p := from.hash(), op.page(r)
+	if op.cursor != 0 && h.Small() { // Scan hashes every name, including those that it skips
+		r.Spend(readWork * int64(h.Len()))
+	}
 	next := h.Scan(op.cursor, op.count, func(f collection.Field) {
 		if !p.includes(f.Name) {
 			return

@@ -37,7 +37,7 @@ func parseAddField(args [][]byte) (addFieldOp, error) {
 }
 
 func hincrby(tx *store.Tx, op addFieldOp) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	e, err := findHash(&tx.Reader, op.key, 2)
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -53,7 +53,7 @@ func hincrby(tx *store.Tx, op addFieldOp) resp.Value {
 		return resp.Err(err)
 	}
 	h.Set(collection.Field{Name: op.field, Value: formatInt(n), ExpireTime: f.ExpireTime})
-	storeCollection(tx, e, op.key, store.TypeHash, h.Body(), "hincrby")
+	storeHash(tx, e, op.key, &h, "hincrby")
 	return resp.Int(n)
 }
 
@@ -74,7 +74,7 @@ func parseAddFieldFloat(args [][]byte) (addFieldFloatOp, error) {
 }
 
 func hincrbyfloat(tx *store.Tx, op addFieldFloatOp) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	e, err := findHash(&tx.Reader, op.key, 2)
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -92,6 +92,6 @@ func hincrbyfloat(tx *store.Tx, op addFieldFloatOp) resp.Value {
 		return resp.Err(err)
 	}
 	h.Set(collection.Field{Name: op.field, Value: text, ExpireTime: f.ExpireTime})
-	storeCollection(tx, e, op.key, store.TypeHash, h.Body(), "hincrbyfloat")
+	storeHash(tx, e, op.key, &h, "hincrbyfloat")
 	return resp.Bulk(text)
 }

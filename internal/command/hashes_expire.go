@@ -53,7 +53,7 @@ func parseFieldNames(args [][]byte) (namesOp, error) {
 
 // fieldTTLs replies with the TTL or expire time of each field. Seconds are rounded up.
 func fieldTTLs(r *store.Reader, op namesOp, u timeUnit) resp.Value {
-	e, err := find(r, op.key, store.TypeHash)
+	e, err := findHash(r, op.key, len(op.names))
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -93,7 +93,7 @@ func hpersist(tx *store.Tx, op namesOp) resp.Value {
 func changeFields(
 	tx *store.Tx, op namesOp, event string, missing resp.Value, change func(c *fieldChange, name []byte, f collection.Field) resp.Value,
 ) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	e, err := findHash(&tx.Reader, op.key, 2*len(op.names))
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -141,9 +141,9 @@ func (c *fieldChange) delete(name []byte) {
 func (c *fieldChange) commit(e *store.Entry, key []byte, event string) {
 	switch {
 	case c.removed:
-		storeCollection(c.tx, e, key, store.TypeHash, c.hash.Body(), "hdel")
+		storeHash(c.tx, e, key, &c.hash, "hdel")
 	case c.changed:
-		storeCollection(c.tx, e, key, store.TypeHash, c.hash.Body(), event)
+		storeHash(c.tx, e, key, &c.hash, event)
 	}
 }
 

@@ -130,7 +130,7 @@ func hsetex(tx *store.Tx, op fieldSetExOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	e, err := findHash(&tx.Reader, op.key, len(op.pairs))
 	if err != nil {
 		return resp.Err(err)
 	}

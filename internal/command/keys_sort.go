@@ -363,6 +363,7 @@ func lookupPattern(r *store.Reader, pattern, element []byte) []byte {
 	case e != nil && field == nil && e.Type() == store.TypeString:
 		text = e.Value().Bytes()
 	case e != nil && field != nil && e.Type() == store.TypeHash:
+		spendSearches(r, e.Len(), 1)
 		h := r.Borrow(e).Hash()
 		f, found := h.Get(field)
 		if !found {

@@ -261,13 +261,33 @@ func (w *writer) end(name string, key []byte) {
 	w.args, w.size = w.args[:0], 0
 }
 
-// The hash, set and sortedSet methods emit additions before removals. Otherwise the key could
-// become empty in between and lose its TTL.
+// The hash, set and sortedSet methods never let the key become empty in between, because it would
+// lose its TTL. They emit additions before removals, except in a small hash: there, a field moves
+// to the end by being removed and added again, and the replica must not exceed the size limits.
 
 func (w *writer) hash(key []byte, before, after collection.Hash) {
 	var removed [][]byte
 	var timed []collection.Field // fields whose expire time changed
+	length := before.Len()       // the number of fields after the commands so far
+	remove := func() {
+		n := min(len(removed), length-1)
+		if n <= 0 {
+			return
+		}
+		w.end("HSET", key)
+		for _, name := range removed[:n] {
+			w.add("HDEL", key, name)
+		}
+		w.end("HDEL", key)
+		removed, length = removed[n:], length-n
+	}
 	collection.HashChanges(&before, &after, func(name []byte) { removed = append(removed, name) }, func(old, f collection.Field) {
+		if old.Name == nil {
+			if after.Small() {
+				remove()
+			}
+			length++
+		}
 		if old.Name == nil || !bytes.Equal(old.Value, f.Value) {
 			w.add("HSET", key, f.Name, f.Value)
 			old.ExpireTime = 0
@@ -277,10 +297,7 @@ func (w *writer) hash(key []byte, before, after collection.Hash) {
 		}
 	})
 	w.end("HSET", key)
-	for _, name := range removed {
-		w.add("HDEL", key, name)
-	}
-	w.end("HDEL", key)
+	remove()
 	if !w.fieldTTLs {
 		w.lost = w.lost || len(timed) > 0
 		return

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit/dice"
 	"github.com/holdfast/holdfast/store"
@@ -208,6 +209,29 @@ func TestTranslatedMergedChangesAreEquivalent(t *testing.T) {
 		return scripts
 	}
 	searchForDifference(t, func(commands [][]string) string { return differs(t, inScripts(commands)) })
+}
+
+// P1: Replay reproduces the order of a small hash and keeps its TTLs, even if all fields are
+// replaced or the hash is at the size limit.
+func TestTranslatedHashesKeepTheirOrder(t *testing.T) {
+	for _, n := range []int{1, 3, collection.MaxSmallFields} {
+		for _, change := range []string{
+			"call('hset', 'h', 'new', 1) call('hdel', 'h', 1)",
+			"call('hset', 'h', 'new', 1) for i = 1, n do call('hdel', 'h', i) end call('hset', 'h', n, 2)",
+			"call('del', 'h') for i = n, 1, -1 do call('hset', 'h', i, 'v') end call('pexpire', 'h', 5000)",
+			"call('hset', 'h', 'new', 1)",
+		} {
+			prelude := fmt.Sprintf("local call, n = redis.call, %d ", n)
+			if diff := differs(t, [][]string{
+				{"EVAL", prelude + "for i = 1, n do call('hset', 'h', i, 'v') end", "0"},
+				{"PEXPIRE", "h", "5000"},
+				{"HPEXPIRE", "h", "4000", "FIELDS", "1", "1"},
+				{"EVAL", prelude + change, "0"},
+			}); diff != "" {
+				t.Errorf("%d fields: %.1000s", n, diff)
+			}
+		}
+	}
 }
 
 // P7: If a script changes a key many times, the journal does not keep the intermediate values.

@@ -54,10 +54,14 @@ func (t *tree) mergeAll(names [][]byte, remove bool) {
 }
 
 // SetAll sets the fields in pairs, which holds alternating names and values. It returns the number
-// of new fields.
+// of new fields. As in Redis 7.2, more than MaxSmallFields pairs do not keep their order, even if
+// they have few distinct names.
 func (h *Hash) SetAll(pairs [][]byte) (added int) {
 	before := h.Len()
-	if h.t.few(len(pairs) / 2) {
+	if len(pairs)/2 > MaxSmallFields {
+		h.sort()
+	}
+	if h.linear || h.t.few(len(pairs)/2) {
 		for pair := range slices.Chunk(pairs, 2) {
 			h.Set(Field{Name: pair[0], Value: pair[1]})
 		}
@@ -74,7 +78,7 @@ func (h *Hash) SetAll(pairs [][]byte) (added int) {
 // DeleteAll removes fields and returns how many existed.
 func (h *Hash) DeleteAll(names [][]byte) (deleted int) {
 	before := h.Len()
-	if h.t.few(len(names)) {
+	if h.linear || h.t.few(len(names)) {
 		for _, name := range names {
 			h.Delete(name)
 		}

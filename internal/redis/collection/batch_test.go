@@ -28,6 +28,9 @@ func TestBatchesMatchIndividualChanges(t *testing.T) {
 			}
 			h, h2, s, s2 := HashOf(hash, seed), HashOf(hash, seed), SetOf(set, seed), SetOf(set, seed)
 			z, z2 := SortedSetOf(sorted, seed), SortedSetOf(sorted, seed)
+			if !deletes && count > MaxSmallFields {
+				h2.sort() // see SetAll
+			}
 			var n, want [4]int
 			count1 := func(i int, yes bool) {
 				if yes {

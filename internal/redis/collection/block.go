@@ -120,7 +120,7 @@ func after(block []byte, at int) int {
 // result only keeps the compiler from removing them.
 //
 //go:noinline
-func prefetch(block []byte) (sum byte) {
+func prefetch(block []byte) (sum byte) { //nolint:unparam // see above
 	const cacheLine = 64
 	for i := 0; i < min(len(block), maxBytes); i += cacheLine {
 		sum += block[i]

@@ -2,7 +2,6 @@ package collection
 
 import (
 	"bytes"
-	"cmp"
 	"unsafe"
 )
 
@@ -12,8 +11,18 @@ import (
 // HashChanges compares an old and a new version of a hash. Both must have the same seed. It calls
 // the removed callback for each deleted field and the set callback for each new or changed field.
 // For a new field, old is the zero Field.
+//
+// If the new version is small, applying the changes in order also reproduces the order of its
+// fields: a field that has moved is reported as removed and then as new, and all removals precede
+// the first new field.
 func HashChanges(before, after *Hash, removed func(name []byte), set func(old, f Field)) {
-	differences(&before.t, &after.t, func(old, now []byte) {
+	from, compare := *before, before.t.compareElements
+	if after.Small() {
+		compare = matchFields
+	} else {
+		from.sort()
+	}
+	differences(&from.t, &after.t, compare, func(old, now []byte) {
 		switch {
 		case now == nil:
 			removed(fields.name(old))
@@ -25,10 +34,19 @@ func HashChanges(before, after *Hash, removed func(name []byte), set func(old, f
 	})
 }
 
+// matchFields makes differences drop old fields until one has the name of the next new field. The
+// fields that remain are the longest prefix of the new version that the old one has in that order.
+func matchFields(old, now []byte) int {
+	if bytes.Equal(fields.name(old), fields.name(now)) {
+		return 0
+	}
+	return -1
+}
+
 // SetChanges compares an old and a new version of a set. Both must have the same seed. It calls the
 // removed callback for each deleted member and the added callback for each new one.
 func SetChanges(before, after *Set, removed, added func(name []byte)) {
-	differences(&before.t, &after.t, func(old, now []byte) {
+	differences(&before.t, &after.t, before.t.compareElements, func(old, now []byte) {
 		if now == nil {
 			removed(old)
 		} else {
@@ -40,7 +58,7 @@ func SetChanges(before, after *Set, removed, added func(name []byte)) {
 // SortedSetChanges is like SetChanges for sorted sets. A member whose score changed is reported as
 // both removed and added.
 func SortedSetChanges(before, after *SortedSet, removed, added func(m Member)) {
-	differences(&before.t, &after.t, func(old, now []byte) {
+	differences(&before.t, &after.t, before.t.compareElements, func(old, now []byte) {
 		if now == nil {
 			removed(memberOf(old))
 		} else {
@@ -80,10 +98,12 @@ func (t *tree) common(o *tree, limit int, back, shared bool) (n int) {
 	return min(n, limit)
 }
 
+func (t *tree) compareElements(a, b []byte) int { return t.compare(a, t.sortKey(b), t.kind.name(b)) }
+
 // differences calls fn, in order, for the elements that differ between two trees. The trees must
-// not be lists. Elements with the same name and sort key are passed as a pair. If an element is in
-// only one of the trees, the other argument is nil.
-func differences(before, after *tree, fn func(old, now []byte)) {
+// not be lists. Elements for which compare returns 0 are passed as a pair. Otherwise, the lesser
+// element is taken to be in only one of the trees, and the other argument is nil.
+func differences(before, after *tree, compare func(old, now []byte) int, fn func(old, now []byte)) {
 	a, b := before.newDiffIter(false), after.newDiffIter(false)
 	for {
 		a.skipShared(b)
@@ -101,9 +121,7 @@ func differences(before, after *tree, fn func(old, now []byte)) {
 			b.drop()
 			continue
 		default:
-			if order = cmp.Compare(before.sortKey(old), after.sortKey(now)); order == 0 {
-				order = bytes.Compare(before.kind.name(old), after.kind.name(now))
-			}
+			order = compare(old, now)
 		}
 		switch {
 		case order < 0:

@@ -15,7 +15,7 @@ type kind uint8
 
 const (
 	items   kind = iota // list items, in list order
-	fields              // hash fields, ordered by name hash
+	fields              // hash fields, ordered by name hash unless the hash is small
 	members             // set members, ordered by name hash
 	scored              // sorted set members, ordered by score
 	named               // sorted set members, ordered by name hash

@@ -8,14 +8,17 @@ import (
 	"slices"
 )
 
-// Load bulk-loads an empty hash with copies of the fields, which may be in any order. It is much
-// cheaper than calling Set for each field. If a name occurs twice, Load returns false and the hash
-// must not be used.
+// Load bulk-loads an empty hash with copies of the fields, which may be in any order. A small hash
+// keeps that order. Load is much cheaper than calling Set for each field. If a name occurs twice,
+// it returns false and the hash must not be used.
 func (h *Hash) Load(fields iter.Seq[Field]) (unique bool) {
-	l := loader{t: &h.t}
+	l, size := loader{t: &h.t}, 0
 	for f := range fields {
 		l.addField(&f)
+		size += (&element{l.elems[len(l.elems)-1].data}).packedSize()
 	}
+	h.linear = small(len(l.elems), size)
+	l.keepOrder = h.linear
 	return l.fill()
 }
 
@@ -56,6 +59,8 @@ type loader struct {
 	t     *tree
 	elems []pending
 	arena []byte // backing storage for copied elements
+
+	keepOrder bool // fill stores the elements in insertion order
 }
 
 // pending is an element that is not in a block yet.
@@ -128,6 +133,9 @@ func (l *loader) fill() bool {
 		if l.isDuplicate(i) {
 			return false
 		}
+	}
+	if l.keepOrder {
+		slices.SortFunc(l.elems, func(a, b pending) int { return cmp.Compare(a.order, b.order) })
 	}
 	l.t.fill(func(yield func([]byte) bool) {
 		for i := range l.elems {

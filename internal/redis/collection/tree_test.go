@@ -165,10 +165,10 @@ func TestHashMatchesModel(t *testing.T) {
 		}
 		old, before = body, maps.Clone(model)
 	}
-	// Inserting the same contents in a different order gives the same hash and size.
-	other := HashOf(Body{}, seed)
-	for _, name := range slices.Sorted(maps.Keys(before)) {
-		other.Set(before[name])
+	// Inserting the same contents again gives the same hash and size.
+	last, other := HashOf(old, seed), HashOf(Body{}, seed)
+	for f := range last.All() {
+		other.Set(f)
 	}
 	if b := other.Body(); b.Hash(seed) != old.Hash(seed) || b.Size() != old.Size() {
 		t.Fatal("equal contents have different hashes or sizes")

@@ -30,6 +30,9 @@ func Normalize(args []string, r testkit.Reply) string {
 		r = normalizeFloats(r)
 	}
 	switch {
+	case name == "HSCAN": // compared in order
+	case name == "HGETALL" && !fitsListpack(r):
+		return renderUnordered(name, r)
 	case strings.HasSuffix(name, "SCAN") && len(r.Elems) == 2:
 		return script.Render(r.Elems[0]) + " " + renderUnordered(name, r.Elems[1])
 	case slices.Contains(unordered, name):
@@ -40,9 +43,16 @@ func Normalize(args []string, r testkit.Reply) string {
 	return script.Render(r)
 }
 
-// unordered lists the commands, other than the SCAN family, whose replies are unordered.
-var unordered = strings.Fields("KEYS HGETALL HKEYS HVALS HRANDFIELD " +
-	"SMEMBERS SUNION SINTER SDIFF SPOP SRANDMEMBER ZRANDMEMBER")
+// unordered lists the commands, other than the SCAN family, whose replies are unordered. Hash
+// commands are not among them, because the generated hashes are small enough to keep their order.
+var unordered = strings.Fields("KEYS SMEMBERS SUNION SINTER SDIFF SPOP SRANDMEMBER ZRANDMEMBER")
+
+// fitsListpack reports whether the hash in an HGETALL reply is within Redis's default limits for
+// keeping insertion order.
+func fitsListpack(r testkit.Reply) bool {
+	const maxFields, maxBytes = 512, 64
+	return len(r.Elems) <= 2*maxFields && !slices.ContainsFunc(r.Elems, func(e testkit.Reply) bool { return len(e.Text) > maxBytes })
+}
 
 // normalizeFloats rewrites numbers in a canonical format. Redis 7.0 formats scores with 17 digits,
 // whereas later versions use the shortest representation.
@@ -60,7 +70,7 @@ func normalizeFloats(r testkit.Reply) testkit.Reply {
 // renderUnordered renders a reply with its elements, or element pairs, sorted.
 func renderUnordered(name string, r testkit.Reply) string {
 	together := 1
-	if slices.Contains([]string{"HGETALL", "HSCAN", "ZSCAN"}, name) {
+	if name == "HGETALL" || name == "ZSCAN" {
 		together = 2
 	}
 	parts := make([]string, 0, len(r.Elems))

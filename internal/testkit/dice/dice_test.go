@@ -3,6 +3,7 @@ package dice
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/testkit"
@@ -43,6 +44,7 @@ func TestEquivalentDetectsDifferences(t *testing.T) {
 		}
 		return r
 	}
+	long := strings.Repeat("v", 65)
 	null, failed := testkit.Reply{Type: '$', Null: true}, testkit.Reply{Type: '-', Text: []byte("ERR value is not an integer or out of range")}
 	for _, c := range []struct {
 		args        []string
@@ -54,7 +56,10 @@ func TestEquivalentDetectsDifferences(t *testing.T) {
 		{[]string{"LRANGE", "k", "0", "1"}, list("1", "2"), list("2", "1"), false},
 		{[]string{"SMEMBERS", "k"}, list("1", "2"), list("2", "1"), true},
 		{[]string{"SMEMBERS", "k"}, list("1", "2"), list("2", "3"), false},
-		{[]string{"HGETALL", "k"}, list("a", "1", "b", "2"), list("b", "2", "a", "1"), true},
+		{[]string{"HGETALL", "k"}, list("a", "1", "b", "2"), list("b", "2", "a", "1"), false},
+		{[]string{"HGETALL", "k"}, list("a", long, "b", "2"), list("b", "2", "a", long), true},
+		{[]string{"HGETALL", "k"}, list("a", long, "b", "2"), list("b", long, "a", "2"), false},
+		{[]string{"HKEYS", "k"}, list("a", "b"), list("b", "a"), false},
 		{[]string{"HGETALL", "k"}, list("a", "1", "b", "2"), list("b", "1", "a", "2"), false},
 		{[]string{"LINDEX", "k", "x"}, failed, null, true},
 		{[]string{"LINDEX", "k", "0"}, failed, null, false},
