@@ -162,6 +162,11 @@ func writeReplies(t *testing.T, b *bytes.Buffer) {
 	b.WriteString(`
 ## Differences in replies
 
+A hash keeps its fields in insertion order as long as it has at most 512 fields and 70 KiB, which
+includes every hash that Redis keeps in order by default. The directives hash-max-listpack-entries
+and hash-max-listpack-value do not change these limits. As in Redis, the order is unspecified once a
+hash has exceeded them, or after an HSET with more than 512 pairs.
+
 Unordered replies, such as that of SMEMBERS, come in a different order. Errors truncate long
 arguments, because applications log them. SORT with ALPHA compares bytes, while Redis uses its
 locale. PFCOUNT never modifies a key, while Redis caches the result in it. Invalid arguments are an
