@@ -30,6 +30,8 @@ AREA ?= . compat failover chaos durability membership migration standby security
 # HOLDFAST_BIN already names one.
 WITH_BINARY = if [ -z "$${HOLDFAST_BIN:-}" ]; then \
 	export HOLDFAST_BIN=$(CURDIR)/bin/holdfast-test; $(GO) build -o "$$HOLDFAST_BIN" ./cmd/holdfast; fi;
+# Prefix for a recipe line: appends newer versions of Redis and Valkey to the PATH.
+WITH_ORACLES = PATH=$$PATH$$(deploy/test-oracles.sh);
 # Packages run one at a time because some tests measure latency. Most of the others spend their
 # time waiting, so more of them run in parallel than there may be CPUs.
 INTEGRATION = $(GO) test -count=1 -p 1 -parallel 4
@@ -108,11 +110,14 @@ test: deps ## install test dependencies and run all tests
 
 test-full: export TIMEFORMAT = == step took %0lR
 test-full: deps ## do a full test run (HOLDFAST_FULL=1); takes up to 90 minutes on two idle CPUs (FULLFUZZ= inputs per fuzz target, 20000x)
-	time $(GO) test -timeout 30m $(UNIT) # includes tests skipped under -race, which take measurements or start processes
+	$(WITH_ORACLES) time $(GO) test -timeout 30m $(UNIT) # includes tests skipped under -race, which take measurements or start processes
 	time $(MAKE) --no-print-directory race
 	time $(MAKE) --no-print-directory -j 2 model fuzz FUZZTIME=$(FULLFUZZ) # the model checker uses only one CPU
 	time GOOS=darwin GOARCH=arm64 $(GO) vet -pgo=off ./...
-	$(WITH_BINARY) time HOLDFAST_FULL=1 $(INTEGRATION) -timeout 40m -v ./integration/...
+	$(WITH_ORACLES) $(WITH_BINARY) time HOLDFAST_FULL=1 $(INTEGRATION) -timeout 40m -v ./integration/...
+
+test-newer: ## compare with Redis 7.2, Redis 8 and Valkey 9, installed with micromamba; part of test-full
+	$(WITH_ORACLES) $(WITH_BINARY) $(INTEGRATION) -v -run NewerServers ./internal/command ./respserver ./integration/compat
 
 deps: ## install test dependencies (Debian packages, Node modules)
 	@deploy/test-deps.sh
@@ -217,5 +222,5 @@ hooks: ## install the pre-commit hook
 clean: ## remove build artifacts, keeping the data in run/
 	rm -rf bin dist cover.out cover.html
 
-.PHONY: help build build-faults up down status docker docker-packed dist release ci test test-full deps check unit race model portable cover fuzz \
+.PHONY: help build build-faults up down status docker docker-packed dist release ci test test-full test-newer deps check unit race model portable cover fuzz \
 	integration sim mutants chaos bench bench-compare profile fmt fmt-check vet lint arch docs docs-check tidy-check vuln hooks clean

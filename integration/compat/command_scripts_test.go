@@ -46,15 +46,55 @@ func TestScriptsOverSockets(t *testing.T) {
 	}
 }
 
-// With -rewrite, this test updates the scripts with the replies of redis-server.
+// Newer servers confirm the replies that are marked with a version.
+func TestScriptsAgainstNewerServers(t *testing.T) {
+	t.Parallel()
+	for _, o := range testkit.NewerOracles {
+		t.Run(o.String(), func(t *testing.T) {
+			reference := differential.StartOracle(t, o)
+			for _, s := range verifiedScripts(t, o) {
+				for _, proto := range []int{2, 3} {
+					if s.Proto == 0 || s.Proto == proto {
+						differential.RunScript(t, s, reference.Addr, script.Options{Proto: proto, Oracle: true, Server: o})
+					}
+				}
+			}
+		})
+	}
+}
+
+// verifiedScripts returns the scripts in integration/testdata that o verifies, keyed by path.
+func verifiedScripts(t *testing.T, o testkit.Oracle) map[string]*script.Script {
+	t.Helper()
+	scripts := map[string]*script.Script{}
+	for _, path := range script.Paths(t, harness.RepoPath("integration/testdata")) {
+		s, err := script.Parse(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s.VerifiedBy(o) {
+			scripts[path] = s
+		}
+	}
+	return scripts
+}
+
+// With -rewrite, this test updates the scripts with the replies of the installed oracles.
 func TestRewriteScripts(t *testing.T) {
 	if !*rewrite {
 		t.Skip("only with -rewrite")
 	}
-	reference := differential.StartRedis(t)
-	for _, path := range script.Paths(t, harness.RepoPath("integration/testdata")) {
+	for _, o := range append([]testkit.Oracle{{}}, testkit.NewerOracles...) {
+		t.Run(o.String(), func(t *testing.T) { rewriteScripts(t, o) })
+	}
+}
+
+func rewriteScripts(t *testing.T, o testkit.Oracle) {
+	t.Helper()
+	reference := differential.StartOracle(t, o)
+	for path := range verifiedScripts(t, o) {
 		var last *script.Socket
-		err := script.Update(path, func(proto int) (script.Session, error) {
+		err := script.Update(path, o, func(proto int) (script.Session, error) {
 			if last != nil {
 				last.CloseAll()
 			}

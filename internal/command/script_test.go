@@ -38,11 +38,25 @@ func TestScriptsAgainstTheStore(t *testing.T) {
 // The same test scripts pass against a real redis-server, which confirms that their expected
 // replies are correct.
 func TestScriptsAgainstRedis(t *testing.T) {
-	server := startOracle(t)
+	verifyScripts(t, testkit.Oracle{}, startOracle(t))
+}
+
+// Newer servers confirm the replies that are marked with a version.
+func TestScriptsAgainstNewerServers(t *testing.T) {
+	for _, o := range testkit.NewerOracles {
+		t.Run(o.String(), func(t *testing.T) { verifyScripts(t, o, o.Start(t, oracleDirectives...)) })
+	}
+}
+
+func verifyScripts(t *testing.T, o testkit.Oracle, server *testkit.Redis) {
+	t.Helper()
 	open := func(proto int) (script.Session, error) { return script.DialWatched(server.Addr(), proto) }
 	for _, path := range scriptPaths(t) {
+		if !parsed(t, path).VerifiedBy(o) {
+			continue
+		}
 		if *rewrite {
-			if err := script.Update(path, open); err != nil {
+			if err := script.Update(path, o, open); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -57,7 +71,7 @@ func TestScriptsAgainstRedis(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer session.CloseAll()
-				s.Run(t, session, script.Options{Proto: proto, Oracle: true})
+				s.Run(t, session, script.Options{Proto: proto, Oracle: true, Server: o})
 			})
 		}
 	}
@@ -101,8 +115,10 @@ func startOracle(tb testing.TB) *testkit.Redis {
 	if _, err := exec.LookPath("redis-server"); err != nil {
 		tb.Skip("redis-server is not installed")
 	}
-	return testkit.StartRedis(tb, "--notify-keyspace-events", "KEA", "--enable-debug-command", "yes")
+	return testkit.StartRedis(tb, oracleDirectives...)
 }
+
+var oracleDirectives = []string{"--notify-keyspace-events", "KEA", "--enable-debug-command", "yes"}
 
 // dataTable returns a table of this package's commands.
 func dataTable(tb testing.TB) *command.Table {

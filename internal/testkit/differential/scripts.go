@@ -17,7 +17,13 @@ func ScriptPaths(t testing.TB) []string {
 // StartRedis starts the redis-server that serves as the reference.
 func StartRedis(t testing.TB) *testkit.Redis {
 	t.Helper()
-	return testkit.StartRedis(t, "--enable-debug-command", "yes", "--notify-keyspace-events", "KEA", "--hz", "100")
+	return StartOracle(t, testkit.Oracle{})
+}
+
+// StartOracle is like StartRedis for any oracle. It skips the test if a newer one is not installed.
+func StartOracle(t testing.TB, o testkit.Oracle) *testkit.Redis {
+	t.Helper()
+	return o.Start(t, "--enable-debug-command", "yes", "--notify-keyspace-events", "KEA", "--hz", "100")
 }
 
 // RunScript runs s against the server at addr(). On a busy machine the script's keys may expire too

@@ -27,11 +27,17 @@
 //
 //	@sorted                      sort an array's bulk strings before comparing
 //	@silent                      expect no reply (implied for CLIENT REPLY OFF and SKIP)
-//	@since 7.2                   newer than the reference server; reply taken from the docs
+//	@since 7.2                   skipped on older servers; see testkit.Oracle for the versions
+//	@changed 7.2                 like @since, but older servers run it and may reply differently
+//	@extension                   a command that only Holdfast has
 //	@differs why                 the reply intentionally differs from Redis
 //
 // These directives precede the first command and apply to the whole script:
 //
 //	@socket                      requires real connections
 //	@proto 3                     run only with this protocol version
+//	@requires 8.4                the default @since of all commands
+//
+// Each reply is compared with the oracle that verifies its version, which is Redis 7.0.15 for an
+// unmarked command. Newer oracles run the other commands too, but their replies are ignored.
 package script

@@ -1,14 +1,18 @@
 package script
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // kind identifies the type of a step.
@@ -66,8 +70,11 @@ type step struct {
 type directives struct {
 	sorted  bool
 	silent  bool
-	since   string
+	since   string // versions that introduced the command or, if changed is set, its reply
+	changed bool
 	differs string
+	// extension is set for a command that only Holdfast has.
+	extension bool
 }
 
 // Parse reads a script file.
@@ -109,6 +116,11 @@ func (s *Script) Commands() [][]string {
 	return all
 }
 
+// VerifiedBy reports whether any of the script's replies is compared with o.
+func (s *Script) VerifiedBy(o testkit.Oracle) bool {
+	return slices.ContainsFunc(s.steps, func(st step) bool { return st.verifiedBy(o) })
+}
+
 // Difference is a command whose reply intentionally differs from the Redis reply.
 type Difference struct {
 	Command []string
@@ -129,6 +141,7 @@ func (s *Script) Differences() []Difference {
 type parser struct {
 	script *Script
 	next   directives // directives for the next command
+	since  string     // set by @requires
 	blank  bool       // the previous line was a comment, so no reply may follow
 }
 
@@ -153,7 +166,6 @@ func isBool(line string) bool { return line == "#t" || line == "#f" }
 
 func (p *parser) directive(i int, text string) error {
 	name, arg, _ := strings.Cut(text, " ")
-	first := len(p.script.steps) == 0
 	switch {
 	case name == "pass":
 		d, err := time.ParseDuration(arg)
@@ -163,16 +175,33 @@ func (p *parser) directive(i int, text string) error {
 		p.next.sorted = true
 	case name == "silent" && arg == "":
 		p.next.silent = true
-	case name == "since" && arg != "":
-		p.next.since = arg
+	case (name == "since" || name == "changed") && arg != "":
+		p.next.since, p.next.changed = arg, name == "changed"
+		return testkit.CheckSince(arg)
+	case name == "extension" && arg == "":
+		p.next.extension = true
 	case name == "differs" && arg != "":
 		p.next.differs = arg
-	case name == "socket" && first:
-		p.script.Socket = true
-	case name == "proto" && first && (arg == "2" || arg == "3"):
-		p.script.Proto = int(arg[0] - '0')
+	case len(p.script.steps) == 0:
+		return p.scriptDirective(name, arg)
 	default:
 		return fmt.Errorf("directive @%s is unknown, incomplete or misplaced", text)
+	}
+	return nil
+}
+
+// scriptDirective parses a directive that applies to the whole script.
+func (p *parser) scriptDirective(name, arg string) error {
+	switch {
+	case name == "socket":
+		p.script.Socket = true
+	case name == "requires" && arg != "":
+		p.since = arg
+		return testkit.CheckSince(arg)
+	case name == "proto" && (arg == "2" || arg == "3"):
+		p.script.Proto = int(arg[0] - '0')
+	default:
+		return fmt.Errorf("directive @%s is unknown or incomplete", name)
 	}
 	return nil
 }
@@ -203,6 +232,7 @@ func (p *parser) step(i int, conn, mark, rest string) error {
 
 func (p *parser) add(s step, i int) {
 	s.line, s.eventsLine, s.wantFrom, s.wantTo = i+1, -1, i+1, i+1
+	s.since = cmp.Or(s.since, p.since)
 	p.script.steps = append(p.script.steps, s)
 	p.blank = false
 }

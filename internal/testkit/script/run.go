@@ -53,9 +53,10 @@ var errUnsupported = errors.New("step not supported by this session")
 // Options configures a script run.
 type Options struct {
 	Proto int // protocol version of the expected replies: 2 or 3
-	// Oracle is set if the session talks to a real redis-server. Steps marked @since or @differs
-	// are then skipped.
+	// Oracle is set if the session talks to a real server. Steps that the server lacks or that are
+	// marked @differs are then skipped.
 	Oracle bool
+	Server testkit.Oracle // the real server's version
 }
 
 // Run runs the script and reports every unexpected reply. A session error is fatal.
@@ -63,29 +64,34 @@ func (s *Script) Run(tb testing.TB, session Session, opt Options) {
 	tb.Helper()
 	for i := range s.steps {
 		st := &s.steps[i]
-		if opt.Oracle && st.skipped() {
+		if opt.Oracle && st.skippedOn(opt.Server) {
 			continue
 		}
 		reply, err := st.execute(session)
 		if err != nil {
 			tb.Fatalf("%s:%d: %s: %v", s.Name, st.line, s.lines[st.line-1], err)
 		}
-		if want, got := st.want[opt.Proto-2], st.render(reply); !matches(want, got) {
+		compared := !opt.Oracle || st.verifiedBy(opt.Server)
+		if want, got := st.want[opt.Proto-2], st.render(reply); compared && !matches(want, got) {
 			tb.Errorf("%s:%d: %s\n got %s\nwant %s", s.Name, st.line, s.lines[st.line-1], got, want)
 		}
 		events, err := st.actualEvents(session)
 		if err != nil {
 			tb.Fatalf("%s:%d: events: %v", s.Name, st.line, err)
 		}
-		if st.eventsLine >= 0 && events != st.events {
+		if compared && st.eventsLine >= 0 && events != st.events {
 			tb.Errorf("%s:%d: %s\n got events %q\nwant events %q", s.Name, st.line, s.lines[st.line-1], events, st.events)
 		}
 	}
 }
 
-// skipped reports whether the step is skipped on the reference server, which lacks the command or
-// replies differently.
-func (st *step) skipped() bool { return st.since != "" || st.differs != "" }
+// skippedOn reports whether o lacks the command or intentionally replies differently.
+func (st *step) skippedOn(o testkit.Oracle) bool {
+	return st.extension || st.differs != "" || !st.changed && !o.Has(st.since)
+}
+
+// verifiedBy reports whether the step's reply and events are compared with those of o.
+func (st *step) verifiedBy(o testkit.Oracle) bool { return !st.skippedOn(o) && o.Verifies(st.since) }
 
 func (st *step) execute(session Session) (testkit.Reply, error) {
 	switch st.kind {
@@ -134,8 +140,8 @@ func (st *step) actualEvents(session Session) (string, error) {
 }
 
 // Update runs a script file in a new session for each protocol version and rewrites the replies and
-// events that do not match. Steps marked @since or @differs are left unchanged.
-func Update(path string, open func(proto int) (Session, error)) error {
+// events that do not match. Steps that o does not verify are left unchanged.
+func Update(path string, o testkit.Oracle, open func(proto int) (Session, error)) error {
 	s, err := Parse(path)
 	if err != nil {
 		return err
@@ -150,22 +156,22 @@ func Update(path string, open func(proto int) (Session, error)) error {
 		if err != nil {
 			return err
 		}
-		if got[v], events, err = s.record(session); err != nil {
+		if got[v], events, err = s.record(session, o); err != nil {
 			return err
 		}
 	}
 	if s.Proto != 0 { // single-protocol script: reuse the replies for the other version
 		got[3-s.Proto] = got[s.Proto-2]
 	}
-	return os.WriteFile(path, []byte(s.rewrite(got, events)), 0o644) //nolint:gosec // checked-in test data
+	return os.WriteFile(path, []byte(s.rewrite(o, got, events)), 0o644) //nolint:gosec // checked-in test data
 }
 
 // record runs the script and returns the replies and events of each step.
-func (s *Script) record(session Session) (replies, events []string, err error) {
+func (s *Script) record(session Session, o testkit.Oracle) (replies, events []string, err error) {
 	for i := range s.steps {
 		st := &s.steps[i]
 		reply, actual := st.want[0], st.events
-		if !st.skipped() {
+		if !st.skippedOn(o) {
 			r, err := st.execute(session)
 			if err != nil && !errors.Is(err, io.EOF) {
 				return nil, nil, fmt.Errorf("%s:%d: %w", s.Name, st.line, err)
@@ -181,12 +187,12 @@ func (s *Script) record(session Session) (replies, events []string, err error) {
 }
 
 // rewrite returns the script source updated with the given replies and events.
-func (s *Script) rewrite(got [2][]string, events []string) string {
+func (s *Script) rewrite(o testkit.Oracle, got [2][]string, events []string) string {
 	var out []string
 	at := 0
 	for i := range s.steps {
 		st := &s.steps[i]
-		if st.skipped() {
+		if !st.verifiedBy(o) {
 			continue
 		}
 		out = append(out, s.lines[at:st.wantFrom]...)

@@ -123,6 +123,33 @@ func TestRunExecutesEveryKindOfLine(t *testing.T) {
 	}
 }
 
+// echo is a session that records the commands and replies with their names.
+type echo struct{ names []string }
+
+func (e *echo) Do(_ string, args []string) (testkit.Reply, error) {
+	e.names = append(e.names, args[0])
+	return testkit.Reply{Type: '+', Text: []byte(args[0])}, nil
+}
+
+// An oracle runs the commands that it has, and only the replies that it verifies are compared.
+func TestOraclesCompareTheirOwnSteps(t *testing.T) {
+	s, err := ParseText("t", "> A\n+wrong\n@changed 7.2\n> B\n+wrong\n@since 7.2\n> C\n+wrong\n@since 8.4\n> D\n+D\n@extension\n> E\n+wrong")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		server testkit.Oracle
+		sent   string
+		errors int
+	}{{testkit.Oracle{}, "AB", 1}, {testkit.Redis72, "ABC", 2}, {testkit.Redis8, "ABCD", 0}, {testkit.Valkey9, "ABC", 0}} {
+		session, f := &echo{}, &failures{TB: t}
+		s.Run(f, session, Options{Proto: 2, Oracle: true, Server: c.server})
+		if sent := strings.Join(session.names, ""); sent != c.sent || f.errors != c.errors {
+			t.Errorf("%s ran %s with %d errors, want %s with %d", c.server, sent, f.errors, c.sent, c.errors)
+		}
+	}
+}
+
 // failures is a testing.TB that counts failures.
 type failures struct {
 	testing.TB
@@ -167,22 +194,24 @@ func TestRunReportsMismatches(t *testing.T) {
 // An invalid or misplaced line causes an error that includes its line number.
 func TestParseRejectsInvalidLines(t *testing.T) {
 	for text, line := range map[string]string{
-		"+OK":               "1:",
-		"> A\n\n+OK":        "3:",
-		"> A\n+OK\n+OK":     "3:",
-		"> A\n2 +OK\n2 +OK": "3:",
-		"> A\n!\n+OK":       "3:",
-		">":                 "1:",
-		"> \"open":          "1:",
-		"> \"x\"*y":         "1:",
-		"@nosuch\n> A":      "1:",
-		"@since\n> A":       "1:",
-		"@sorted":           "1:",
-		"@sorted\n+OK":      "2:",
-		"@pass long":        "1:",
-		"> A\n+OK\n@socket": "3:",
-		"@proto 4\n> A":     "1:",
-		"c1 close\n+OK":     "2:",
+		"+OK":                "1:",
+		"> A\n\n+OK":         "3:",
+		"> A\n+OK\n+OK":      "3:",
+		"> A\n2 +OK\n2 +OK":  "3:",
+		"> A\n!\n+OK":        "3:",
+		">":                  "1:",
+		"> \"open":           "1:",
+		"> \"x\"*y":          "1:",
+		"@nosuch\n> A":       "1:",
+		"@since\n> A":        "1:",
+		"@since 7\n> A":      "1:",
+		"> A\n@requires 7.2": "2:",
+		"@sorted":            "1:",
+		"@sorted\n+OK":       "2:",
+		"@pass long":         "1:",
+		"> A\n+OK\n@socket":  "3:",
+		"@proto 4\n> A":      "1:",
+		"c1 close\n+OK":      "2:",
 	} {
 		if _, err := ParseText("t", text); err == nil || !strings.HasPrefix(err.Error(), line) {
 			t.Errorf("%q: got error %v, want one on line %s", text, err, line)
@@ -277,7 +306,7 @@ func TestUpdateRewritesOnlyStaleExpectations(t *testing.T) {
 	if err := os.WriteFile(path, []byte(stale), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	err := Update(path, func(proto int) (Session, error) { return newCanned(proto), nil })
+	err := Update(path, testkit.Oracle{}, func(proto int) (Session, error) { return newCanned(proto), nil })
 	if err != nil {
 		t.Fatal(err)
 	}
