@@ -82,7 +82,7 @@ type scenario struct {
 // randomScenario generates real commands on all data types, some of which set short TTLs.
 func randomScenario(tb testing.TB, seed uint64, phases int) scenario {
 	tb.Helper()
-	table, d := fullTable(tb), dice.New(seed)
+	table, d := fullTable(tb), dice.New(seed).All()
 	s := scenario{lookup: table.ByName}
 	for range phases {
 		c := phase{after: time.Duration(d.IntN(400)) * time.Millisecond}

@@ -23,6 +23,8 @@ const laterSetup = "set s 5 pxat 90000; set s2 5; hset h f 1 g 2; hpexpireat h 9
 const laterCommands = `
 set s 6 keepttl -> s; set s 6 xx -> s; set s 5 px 10 -> s; setex s 999 6 -> s; psetex s 999999 6 -> s
 setnx new 6 ->; getset s 6 -> s; mset s 6 s2 6 -> s s2; msetnx s 6 s2 6 -> s s2; getdel s -> s
+set s 6 ifeq 5 -> s; set s 6 ifne 4 -> s; set s 6 ifeq 4 ->; msetex 2 s 6 s2 6 xx ex 999 -> s s2; msetex 1 s 6 keepttl -> s
+delex s -> s; delex s ifeq 5 -> s; delex s ifne 4 -> s; delifeq s 5 -> s
 getex s ->; getex s ex 999 ->; getex s persist ->; getex s ex 1 -> s; getex s2 ex 999 -> s2
 incr s -> s; decr s -> s; incrby s 2 -> s; decrby s 2 -> s; incrbyfloat s 2 -> s; append s x -> s
 setrange s 0 x -> s; setbit s 0 1 -> s; bitop not s s2 -> s; bitfield s set u8 0 1 -> s; bitfield s get u8 0 ->

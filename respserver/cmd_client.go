@@ -153,13 +153,17 @@ func clientSpec() *command.Spec {
 	touch := withDocs(clientSub("no-touch", 3, 0, "7.2.0", noTouch),
 		"<ON | OFF>", "Controls whether the connection's commands affect LRU and LFU statistics.")
 	touch.Newer = true
+	// Valkey's only capability lets replicas redirect clients, which they never do here.
+	capa := withDocs(clientSub("capa", -3, command.FlagAllowBusy, "8.0.0", func(command.Conn, [][]byte) resp.Value { return resp.OK }),
+		"capability [capability ...]", "Accepts and ignores the capabilities that a Valkey client announces.")
+	capa.Newer = true
 	container := &command.Spec{
 		Name: "client", Arity: -2, Group: "connection", Since: "2.4.0", Complexity: dependsOnSubcommand,
 		Summary: "A container for client connection commands.",
 		Sub: append([]*command.Spec{
 			withDocs(clientSub("getname", 2, 0, "2.6.9", clientGetName), "", "Returns the connection name."),
 			withDocs(clientSub("id", 2, 0, "5.0.0", clientID), "", "Returns the connection's client ID."),
-			info, kill, list,
+			capa, info, kill, list,
 			withDocs(clientSub("no-evict", 3, admin, "7.0.0", noEvict), "<ON | OFF>", "Sets the connection's no-evict flag, which is shown by CLIENT LIST but has no other effect."),
 			touch,
 			withDocs(clientSub("reply", 3, 0, "3.2.0", clientReply), "<ON | OFF | SKIP>", "Controls whether the server replies to commands."),

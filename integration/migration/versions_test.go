@@ -47,6 +47,7 @@ SET condition w IFEQ v
 SET removed v
 DELEX removed IFEQ v
 DELIFEQ removed v
+SET condition x IFNE y
 MSETEX 2 together 1 others 2 PXAT 33177117420000
 INCREX counter BYINT 3 PXAT 33177117420000
 `), "\n")

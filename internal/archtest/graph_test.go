@@ -47,7 +47,7 @@ var dependencies = map[string][]string{
 	"github.com/spf13/pflag":                {"cmd"},
 	"github.com/tidwall/redcon":             {"internal/redis/resp"},
 	"github.com/yuin/goldmark":              {"internal/ops/adminhttp"},
-	"github.com/zeebo/xxh3":                 {"store", "internal/redis/collection"},
+	"github.com/zeebo/xxh3":                 {"store", "internal/command", "internal/redis/collection"},
 	"go.etcd.io/bbolt":                      {"internal/consensus/raftlog"},
 	"golang.org/x/crypto":                   {"cmd", "internal/security", "internal/consensus"},
 	"golang.org/x/sys":                      {"cmd", "respserver", "internal"},

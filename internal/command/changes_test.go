@@ -41,7 +41,7 @@ func allKeys(s *store.Store) map[string]content {
 func TestEveryChangeHasAnEvent(t *testing.T) {
 	const steps = 30_000
 	seed := rand.Uint64()
-	d := dice.New(seed)
+	d := dice.New(seed).All()
 	m := newMemory(t, 2)
 	before := allKeys(m.store)
 	for range steps {

@@ -15,13 +15,24 @@ import (
 // Random commands produce the same replies and events as on a real Redis server, in RESP2 and
 // RESP3.
 func TestRandomCommandsMatchRedis(t *testing.T) {
+	compareRandomCommands(t, testkit.Oracle{}, startOracle(t))
+}
+
+// The same holds for newer servers, with the commands that each of them verifies.
+func TestRandomCommandsMatchNewerServers(t *testing.T) {
+	for _, o := range testkit.NewerOracles {
+		t.Run(o.String(), func(t *testing.T) { compareRandomCommands(t, o, o.Start(t, oracleDirectives...)) })
+	}
+}
+
+func compareRandomCommands(t *testing.T, o testkit.Oracle, server *testkit.Redis) {
+	t.Helper()
 	rounds := 40
 	if testing.Short() {
 		rounds = 4
 	}
-	server := startOracle(t)
 	seed := rand.Uint64()
-	d := dice.New(seed)
+	d := dice.New(seed).For(o)
 	for round := range rounds {
 		commands, proto := d.Commands(500), 2+round%2
 		if difference(t, server, commands, proto) == "" {

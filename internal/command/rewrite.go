@@ -6,15 +6,12 @@ import (
 	"strings"
 )
 
-// RewriteNewer translates a command replicated by Redis 8.4 or Valkey 9 into equivalent commands
-// that Holdfast supports. Other commands are returned unchanged. Conditions are dropped, because
-// the command has already succeeded at the source.
+// RewriteNewer returns the commands to execute for a command that Redis or Valkey has replicated.
+// It drops the conditions of SET and MSETEX, because the command has already succeeded at the
+// source, and because Redis 8 accepts combinations of conditions that Holdfast rejects. Other
+// commands are returned unchanged.
 func RewriteNewer(args [][]byte) [][][]byte {
 	switch strings.ToLower(string(args[0])) {
-	case "delex": // DELEX key [condition]
-		if len(args) > 1 {
-			return [][][]byte{{[]byte("DEL"), args[1]}}
-		}
 	case "set": // SET key value [condition] [options]
 		if len(args) > 3 {
 			return [][][]byte{append(args[:3:3], withoutConditions(args[3:])...)}
@@ -24,12 +21,7 @@ func RewriteNewer(args [][]byte) [][][]byte {
 		if err != nil || n < 1 || n > (len(args)-2)/2 {
 			break
 		}
-		options := withoutConditions(args[2+2*n:])
-		var all [][][]byte
-		for pair := range slices.Chunk(args[2:2+2*n], 2) {
-			all = append(all, slices.Concat([][]byte{[]byte("SET")}, pair, options))
-		}
-		return all
+		return [][][]byte{slices.Concat(args[:2+2*n], withoutConditions(args[2+2*n:]))}
 	}
 	return [][][]byte{args}
 }

@@ -11,7 +11,7 @@ import (
 // StringSpecs returns the string commands.
 func StringSpecs() []*Spec {
 	return grouped("string", slices.Concat(
-		stringReads(), setSpecs(), getExSpecs(), counterSpecs(), growSpecs(), lcsSpecs(),
+		stringReads(), setSpecs(), compareSpecs(), getExSpecs(), counterSpecs(), growSpecs(), lcsSpecs(),
 	)...)
 }
 

@@ -182,7 +182,7 @@ func searchForDifference(t *testing.T, differs func(commands [][]string) string)
 		rounds = 40
 	}
 	seed := rand.Uint64()
-	d := dice.New(seed)
+	d := dice.New(seed).All()
 	for range rounds {
 		commands := d.Commands(200)
 		if differs(commands) == "" {

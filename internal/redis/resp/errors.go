@@ -313,3 +313,12 @@ const (
 	// might therefore be stale. A Redis replica that has lost its master uses the same code.
 	ErrMasterDown = Error("MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry.")
 )
+
+// Errors of the compare-and-set commands, taken from Redis 8.
+const (
+	ErrDigestLength  = Error("ERR must be exactly 16 hexadecimal characters")
+	ErrCondition     = Error("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE")
+	ErrConditionType = Error("ERR Key should be of string type if conditions are specified")
+	ErrNumKeysValue  = Error("ERR invalid numkeys value")
+	ErrPairCount     = Error("ERR wrong number of key-value pairs")
+)

@@ -6,13 +6,22 @@ package dice
 import (
 	"math/rand/v2"
 	"strings"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // Dice generates random commands. It is not safe for concurrent use.
-type Dice struct{ *rand.Rand }
+type Dice struct {
+	*rand.Rand
+	oracle testkit.Oracle
+	groups [][]generator
+}
 
-// New returns a Dice whose command sequence is determined by seed.
-func New(seed uint64) Dice { return Dice{rand.New(rand.NewPCG(seed, 0))} } //nolint:gosec // for tests
+// New returns a Dice whose command sequence is determined by seed. Its commands can be compared
+// with Redis 7.0.
+func New(seed uint64) Dice {
+	return Dice{Rand: rand.New(rand.NewPCG(seed, 0)), groups: groups} //nolint:gosec // for tests
+}
 
 // generator returns a random command of one kind.
 type generator func(d Dice) []string
@@ -36,9 +45,9 @@ var groups = [][]generator{
 
 // Command returns a random command, sometimes wrapped in a script.
 func (d Dice) Command() []string {
-	group := groups[d.IntN(len(groups))]
+	group := d.groups[d.IntN(len(d.groups))]
 	command := group[d.IntN(len(group))](d)
-	if d.IntN(8) == 0 {
+	if d.IntN(8) == 0 && !d.oracle.Has("valkey-9.1") { // Valkey words script errors differently
 		return d.script(command)
 	}
 	return command

@@ -25,12 +25,15 @@ var inspectingScripts = []string{
 // scripts cannot call them or because they are not data commands.
 var unscriptable = strings.Fields("SELECT OBJECT MEMORY")
 
+// scriptableSince72 lists the commands that scripts cannot call in Redis 7.0.
+var scriptableSince72 = strings.Fields("BLPOP BRPOP BRPOPLPUSH BLMOVE BZPOPMIN BZPOPMAX")
+
 // script wraps command in a random script, unless the command is unscriptable.
 func (d Dice) script(command []string) []string {
-	if slices.Contains(unscriptable, strings.ToUpper(command[0])) {
+	scripts, name := passthroughScripts, strings.ToUpper(command[0])
+	if slices.Contains(unscriptable, name) || slices.Contains(scriptableSince72, name) && !d.oracle.Has("7.2") {
 		return command
 	}
-	scripts, name := passthroughScripts, strings.ToUpper(command[0])
 	compared := !slices.Contains(unordered, name) && !strings.HasSuffix(name, "SCAN") && !strings.HasSuffix(name, "EXPIRETIME")
 	// Only inspect replies that match Redis exactly, without the help of Normalize or Equivalent.
 	if compared && !hasInvalidArgs(command) {
