@@ -66,7 +66,7 @@ func (a *audit) fixtureKeys(spec *command.Spec) []string {
 		return keys
 	}
 	groups := map[string][]string{
-		"generic": {"string", "list", "set", "hash", "sorted-set"}, "server": {"string", "hash"}, "bitmap": {"string"},
+		"generic": {"string", "list", "set", "hash", "sorted-set", "stream"}, "server": {"string", "hash"}, "bitmap": {"string"},
 	}[spec.Group]
 	for key := range a.fixtures {
 		if group, _, _ := strings.Cut(key, ":"); group == spec.Group || slices.Contains(groups, group) {
@@ -156,6 +156,7 @@ func (a *audit) load(t *testing.T) {
 	full := strings.Repeat("1", 60) + "%d"
 	a.do(t, append([]string{"HSET", "hash:full"}, numbered(collection.MaxSmallFields, full, full)...)...)
 	a.do(t, "COPY", "hash:many", "hash:expiring")
+	a.loadStreams(t)
 	a.do(t, append([]string{"HEXPIRE", "hash:expiring", "1000", "FIELDS", "1000"}, numbered(1000, "%d")...)...)
 	a.do(t, "MSET", "string:small", "1", "string:huge", huge, "string:copied", copied, "string:digits", "1."+strings.Repeat("1", auditHuge()), huge, "1")
 	users := command.ShareUsers(command.UsersAddMissing, nil)
@@ -168,6 +169,55 @@ func (a *audit) load(t *testing.T) {
 		r.Scan(0, 1000, func(e *store.Entry) { a.fixtures[e.Key()] = e.Value() })
 		a.system = r.System()
 	})
+}
+
+// loadStreams creates the stream fixtures. Each has the groups "0" and longName. In both, the
+// consumer of the same name has half of the entries pending, and the rest are not delivered yet.
+func (a *audit) loadStreams(t *testing.T) {
+	t.Helper()
+	huge, copied := a.generator.HugeString(), strings.Repeat("1", collection.MaxRetainCopy-20)
+	for key, fixture := range map[string]struct {
+		entries int
+		fields  []string
+	}{
+		"stream:small":    {4, []string{"f", "1"}},
+		"stream:many":     {auditElements, []string{"f", "1"}},
+		"stream:huge":     {4, []string{huge, huge}},
+		"stream:copied":   {100, []string{"f", copied}},
+		"stream:wide":     {100, numbered(64, "", "")},
+		"stream:fields":   {4, numbered(auditElements, "", "")},
+		"stream:template": {1000, []string{strings.Repeat("f", 2000), ""}},
+		"stream:groups":   {4, []string{"f", "1"}},
+	} {
+		for i := range fixture.entries {
+			a.do(t, append([]string{"XADD", key, strconv.Itoa(i + 1)}, fixture.fields...)...)
+		}
+		for _, name := range []string{"0", longName} {
+			a.do(t, "XGROUP", "CREATE", key, name, "0")
+			a.do(t, "XREADGROUP", "GROUP", name, name, "COUNT", strconv.Itoa(fixture.entries/2), "STREAMS", key, ">")
+		}
+	}
+	for _, name := range numbered(1000, "other%d") {
+		a.do(t, "XGROUP", "CREATE", "stream:groups", name, "0")
+		a.do(t, "XGROUP", "CREATECONSUMER", "stream:groups", "0", name)
+	}
+}
+
+var longName = strings.Repeat("n", collection.MaxStreamName)
+
+// streamArguments are the argument values for a stream command.
+func streamArguments(spec *command.Spec) map[string][]string {
+	values := map[string][]string{
+		"start": {"-"}, "end": {"+"}, "count": {"1000000", "1"}, "min-idle-time": {"0"}, "last-id": {"1000000"},
+		"entries-added": {"1000000"}, "threshold": {"0", "1", "3"}, "group": {"0", longName}, "consumer": {"0", longName},
+	}
+	switch spec.Name {
+	case "xadd":
+		values["id"] = []string{"1000000"}
+	case "xreadgroup":
+		values["id"] = []string{">", "0"}
+	}
+	return values
 }
 
 // reset restores the fixtures. It also triggers each database's one-time table allocation, so that
@@ -242,6 +292,8 @@ func (a *audit) command(t *testing.T, spec *command.Spec) {
 	}
 	generator := a.generator
 	switch {
+	case spec.Group == "stream":
+		generator.Values = streamArguments(spec)
 	case strings.Contains(spec.Name, "lex"):
 		huge := "[" + generator.HugeString()
 		generator.Values = map[string][]string{"min": {"-", huge}, "max": {"+", huge}, "offset": {"0"}}

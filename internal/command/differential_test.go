@@ -35,6 +35,9 @@ func compareRandomCommands(t *testing.T, o testkit.Oracle, server *testkit.Redis
 	d := dice.New(seed).For(o)
 	for round := range rounds {
 		commands, proto := d.Commands(500), 2+round%2
+		if round%4 >= 2 && !o.Has("7.4 valkey-8.0") {
+			commands = append(commands, d.StreamCommands(500)...)
+		}
 		if difference(t, server, commands, proto) == "" {
 			continue
 		}

@@ -275,19 +275,22 @@ func (c streamCounters) addedThrough(id collection.StreamID) int64 {
 	return c.EntriesAdded - c.length
 }
 
-// readThrough returns a group's count of entries read after the delivery of the entry with the
-// given ID. read is the count before it.
-func (c streamCounters) readThrough(id collection.StreamID, read int64) int64 {
-	if read != unknownCount && !c.hasGapFrom(id) {
-		return incremented(read)
+// readThrough returns a group's count of entries read once it has delivered its next entry, which
+// has the given ID.
+func (c streamCounters) readThrough(g *collection.Group, id collection.StreamID) int64 {
+	if g.EntriesRead != unknownCount && !g.LastID.Less(c.firstID) && !c.hasGapFrom(g.LastID) {
+		return incremented(g.EntriesRead)
 	}
 	return c.addedThrough(id)
 }
 
 // lag returns the number of entries that a group has yet to deliver, or null if it is unknown.
 func (c streamCounters) lag(g *collection.Group) resp.Value {
+	if c.length == 0 || g.LastID.Less(c.firstID) && c.MaxDeletedID.Less(c.firstID) {
+		return resp.Int(c.length)
+	}
 	read := g.EntriesRead
-	if c.EntriesAdded == 0 || read == unknownCount || c.hasGapFrom(g.LastID) {
+	if read == unknownCount || c.hasGapFrom(g.LastID) {
 		read = c.addedThrough(g.LastID)
 	}
 	if read == unknownCount {

@@ -257,7 +257,7 @@ func (c *consumerEdit) deliver(count int64, noAck bool, budget deliveryBudget) (
 		e := c.At(i)
 		c.tx.Spend(searchWork)
 		replies = append(replies, copyEntry(&c.tx.Reader, e))
-		c.group.EntriesRead = countersOf(&c.Stream, first).readThrough(e.ID, c.group.EntriesRead)
+		c.group.EntriesRead = countersOf(&c.Stream, first).readThrough(&c.group, e.ID)
 		if c.group.LastID = e.ID; !noAck {
 			c.assign(collection.PendingEntry{ID: e.ID, DeliveryTime: c.tx.Now(), DeliveryCount: 1})
 		}

@@ -34,8 +34,12 @@ var argumentTypes = map[string]string{
 	"limit": "integer", "port": "integer", "bits": "integer", "quorum": "integer", "current-epoch": "integer", "weight": "integer",
 	"score": "double", "min": "double", "max": "double", "longitude": "double", "latitude": "double", "radius": "double",
 	"width": "double", "height": "double",
+	"ms": "integer", "min-idle-time": "integer", "entries-read": "integer", "entries-added": "integer",
 	"unix-time-seconds": "unix-time", "unix-time-milliseconds": "unix-time",
 }
+
+// symbolNames names the keywords that contain no letters.
+var symbolNames = map[string]string{"=": "equal", "~": "approximately", "*": "auto-id", "$": "new-id"}
 
 // Arguments parses Spec.Syntax. Upper-case words are keywords, and other words are argument names.
 // "[a]" is optional, and "<a | b>" and "[a | b]" list alternatives. A bracketed group that ends in
@@ -69,6 +73,9 @@ func (s *Spec) markKeys(args []Argument, pos int) {
 			s.markOption(a)
 			pos = math.MinInt
 			continue
+		}
+		if at := slices.IndexFunc(s.Keys, func(k Keys) bool { return k.Keyword != "" && k.Keyword == a.Token }); at >= 0 {
+			a.Type, a.Key = "key", at
 		}
 		if a.Type == "block" {
 			s.markKeys(a.Args, pos)
@@ -126,6 +133,8 @@ func (p *syntaxParser) sequence() []Argument {
 			args = append(args, p.group(">"))
 		case word == "...":
 			args = repeated(args, len(args))
+		case symbolNames[word] != "":
+			args = append(args, Argument{Name: symbolNames[word], Type: "pure-token", Token: word, Key: -1})
 		case isLiteral(word) && p.hasValue():
 			value := p.value()
 			value.Token = word

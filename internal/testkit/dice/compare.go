@@ -30,6 +30,8 @@ func Normalize(args []string, r testkit.Reply) string {
 		r = normalizeFloats(r)
 	}
 	switch {
+	case name == "XINFO" || name == "XPENDING":
+		r = maskStreamInfo(r)
 	case name == "HSCAN": // compared in order
 	case name == "HGETALL" && !fitsListpack(r):
 		return renderUnordered(name, r)
@@ -110,6 +112,6 @@ func hasInvalidArgs(args []string) bool {
 func isEarlyReply(reply string) bool {
 	reply, _, _ = strings.Cut(reply, " script: ") // strip the location that script errors append
 	return strings.HasPrefix(reply, "-WRONGTYPE ") || strings.HasPrefix(reply, "-ERR The specified keys must ") ||
-		strings.HasPrefix(reply, "-BUSYKEY ") ||
+		strings.HasPrefix(reply, "-BUSYKEY ") || strings.HasPrefix(reply, "-NOGROUP ") || strings.HasPrefix(reply, "-ERR The XGROUP ") ||
 		slices.Contains([]string{"null", "[]", ":0", ":-1", "-ERR no such key", "-ERR could not decode requested zset member", `"0" []`}, reply)
 }

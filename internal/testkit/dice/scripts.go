@@ -21,9 +21,9 @@ var inspectingScripts = []string{
 	"local ok, r = xpcall(function() return redis.call(unpack(ARGV)) end, function(e) return e.err end) return {ok, r}",
 }
 
-// unscriptable lists the commands that are never wrapped in a script, either because Holdfast
-// scripts cannot call them or because they are not data commands.
-var unscriptable = strings.Fields("SELECT OBJECT MEMORY")
+// unscriptable lists the commands that are never wrapped in a script: Holdfast scripts cannot call
+// them, they are not data commands, or they return a map, whose order in Lua is unspecified.
+var unscriptable = strings.Fields("SELECT OBJECT MEMORY XINFO XREAD XREADGROUP")
 
 // scriptableSince72 lists the commands that scripts cannot call in Redis 7.0.
 var scriptableSince72 = strings.Fields("BLPOP BRPOP BRPOPLPUSH BLMOVE BZPOPMIN BZPOPMAX")
@@ -34,7 +34,7 @@ func (d Dice) script(command []string) []string {
 	if slices.Contains(unscriptable, name) || slices.Contains(scriptableSince72, name) && !d.oracle.Has("7.2") {
 		return command
 	}
-	compared := !slices.Contains(unordered, name) && !strings.HasSuffix(name, "SCAN") && !strings.HasSuffix(name, "EXPIRETIME")
+	compared := !slices.Contains(unordered, name) && name != "XPENDING" && !strings.HasSuffix(name, "SCAN") && !strings.HasSuffix(name, "EXPIRETIME")
 	// Only inspect replies that match Redis exactly, without the help of Normalize or Equivalent.
 	if compared && !hasInvalidArgs(command) {
 		scripts = slices.Concat(passthroughScripts, inspectingScripts)

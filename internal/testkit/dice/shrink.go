@@ -8,11 +8,12 @@ import (
 
 // Commands returns n random commands.
 func (d Dice) Commands(n int) [][]string {
-	out := make([][]string, n)
-	for i := range out {
-		out[i] = d.Command()
+	out := make([][]string, 0, n)
+	for len(out) < n {
+		command := d.Command()
+		out = append(append(out, d.prerequisites(command)...), command)
 	}
-	return out
+	return out[:n]
 }
 
 // Shrink removes commands as long as the sequence still fails. In the result, removing any single

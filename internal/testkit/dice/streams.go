@@ -24,18 +24,22 @@ var streamGenerators = []generator{
 		return with(command, d.options(1, "COUNT", "COUNT", "COUNT", "FOO")...)
 	},
 	func(d Dice) []string {
-		options := d.pick("", "", "ENTRIESADDED "+d.index(), "MAXDELETEDID "+d.streamID(), "FOO")
-		return with([]string{"XSETID", d.stream(), d.streamID()}, strings.Fields(options)...)
+		options := d.pick("", "", "ENTRIESADDED "+d.counter(), "MAXDELETEDID "+d.streamID(), "FOO")
+		id := d.streamID()
+		if !d.oracle.Has("7.2") { // Redis 7.0 accepts an ID below that of a deleted entry
+			id = "3-" + strconv.Itoa(maxSeq)
+		}
+		return with([]string{"XSETID", d.stream(), id}, strings.Fields(options)...)
 	},
 	func(d Dice) []string { return with(with([]string{"XREAD"}, d.readOptions()...), d.streamsAfter("$")...) },
 	func(d Dice) []string {
-		options := d.pick("MKSTREAM", "MKSTREAM", "", "MKSTREAM ENTRIESREAD "+d.index(), "FOO")
+		options := d.pick("MKSTREAM", "MKSTREAM", "", "MKSTREAM ENTRIESREAD "+d.counter(), "FOO")
 		return with([]string{"XGROUP", "CREATE", d.stream(), d.group(), d.pick("0", "0", "$", d.streamID())}, strings.Fields(options)...)
 	},
 	func(d Dice) []string {
 		switch subcommand := d.pick("SETID", "SETID", "DESTROY", "CREATECONSUMER", "DELCONSUMER"); subcommand {
 		case "SETID":
-			options := strings.Fields(d.pick("", "ENTRIESREAD "+d.index()))
+			options := strings.Fields(d.pick("", "ENTRIESREAD "+d.counter()))
 			return with([]string{"XGROUP", subcommand, d.stream(), d.group(), d.pick("0", "$", "-", d.streamID())}, options...)
 		case "DESTROY":
 			return []string{"XGROUP", subcommand, d.stream(), d.group()}
@@ -55,30 +59,55 @@ var streamGenerators = []generator{
 	func(d Dice) []string {
 		command := with([]string{"XCLAIM", d.stream(), d.group(), d.consumer(), d.idleTime()}, d.times(6, d.streamID)...)
 		for range d.IntN(3) {
-			option := d.pick("FORCE", "FORCE", "JUSTID", "TIME 1000", "IDLE "+longIdle, "RETRYCOUNT "+d.index(), "LASTID "+d.streamID(), "FOO")
+			option := d.pick("FORCE", "FORCE", "JUSTID", "TIME 1000", "IDLE "+longIdle, "RETRYCOUNT "+d.counter(), "LASTID "+d.streamID(), "FOO")
 			command = with(command, strings.Fields(option)...)
 		}
 		return command
 	},
 	func(d Dice) []string {
 		command := []string{"XAUTOCLAIM", d.stream(), d.group(), d.consumer(), d.idleTime(), d.idBound("-")}
-		return with(command, d.options(2, "COUNT", "JUSTID")...)
+		return with(command, strings.Fields(d.pick("", "JUSTID", "COUNT "+d.counter(), "count "+d.counter()+" justid"))...)
 	},
-	func(d Dice) []string {
-		return with([]string{"XINFO", "STREAM", d.stream()}, strings.Fields(d.pick("", "FULL", "FULL COUNT "+d.index(), "FOO"))...)
-	},
-	func(d Dice) []string { return []string{"XINFO", "GROUPS", d.stream()} },
-	func(d Dice) []string { return []string{"XINFO", "CONSUMERS", d.stream(), d.group()} },
+	xinfo, xinfo,
+}
+
+func xinfo(d Dice) []string {
+	command := []string{"XINFO", "STREAM", d.stream()}
+	if !d.oracle.Has("7.2") { // Redis 7.0 lacks active times and miscounts the lag after trimming
+		return command
+	}
+	switch d.IntN(4) {
+	case 0:
+		return []string{"XINFO", "GROUPS", d.stream()}
+	case 1:
+		return []string{"XINFO", "CONSUMERS", d.stream(), d.group()}
+	}
+	return with(command, strings.Fields(d.pick("", "FULL", "FULL COUNT "+d.index(), "FOO"))...)
 }
 
 // StreamCommands is like Commands, but returns only stream commands, which therefore reach longer
 // streams and more consumer groups.
 func (d Dice) StreamCommands(n int) [][]string {
-	out := make([][]string, n)
-	for i := range out {
-		out[i] = streamGenerators[d.IntN(len(streamGenerators))](d)
+	d.groups = [][]generator{streamGenerators}
+	return d.Commands(n)
+}
+
+// prerequisites returns the commands that must precede a command for the oracle to behave like
+// Holdfast. Unlike later versions, Redis 7.0 creates a consumer only when it gets an entry.
+func (d Dice) prerequisites(command []string) (before [][]string) {
+	if d.oracle.Has("7.2") {
+		return nil
 	}
-	return out
+	switch args := unwrapScript(command); args[0] {
+	case "XCLAIM", "XAUTOCLAIM":
+		before = append(before, []string{"XGROUP", "CREATECONSUMER", args[1], args[2], args[3]})
+	case "XREADGROUP":
+		streams := args[slices.Index(args, "STREAMS")+1:]
+		for _, key := range streams[:len(streams)/2] {
+			before = append(before, []string{"XGROUP", "CREATECONSUMER", key, args[2], args[3]})
+		}
+	}
+	return before
 }
 
 func xadd(d Dice) []string {
@@ -111,12 +140,18 @@ func (d Dice) group() string { return d.pick("g", "g", "g", "G2", "") }
 
 func (d Dice) consumer() string { return d.pick("alice", "alice", "bob", "al") }
 
+// counter returns a small number, which is occasionally invalid. Redis lets large counters overflow.
+func (d Dice) counter() string { return d.pick("0", "1", "2", "3", "9", "50", "-1", "-2", "x") }
+
+// maxSeq exceeds the sequence number of any random ID.
+const maxSeq = 20
+
 // streamID returns a random ID, which is occasionally invalid.
 func (d Dice) streamID() string {
 	if d.IntN(40) == 0 {
-		return d.pick("0", "0-0", "x", "1-", "-1", "1-2-3", "+", "-", "03-01", "+2", "18446744073709551616", "2-18446744073709551615")
+		return d.pick("0", "0-0", "x", "1-", "-1", "1-2-3", "+", "-", "03-01", "+2", "2-x")
 	}
-	return d.pick("1", "2", "3", "3", "3", "3") + d.pick("", "-"+strconv.Itoa(d.IntN(4)), "-"+strconv.Itoa(d.IntN(20)))
+	return d.pick("1", "2", "3", "3", "3", "3") + d.pick("", "-"+strconv.Itoa(d.IntN(4)), "-"+strconv.Itoa(d.IntN(maxSeq)))
 }
 
 // idBound returns one end of a range of IDs. unbounded is "-" or "+".
