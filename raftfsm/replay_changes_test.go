@@ -16,7 +16,8 @@ import (
 // laterSetup creates the keys that exist at the target time, in database 0.
 const laterSetup = "set s 5 pxat 90000; set s2 5; hset h f 1 g 2; hpexpireat h 90000 fields 1 f; rpush l a b; rpush l2 c; " +
 	"sadd t a b; sadd t2 c; zadd z 1 a 2 b; geoadd g 1 1 a; pfadd p a; pfadd p2 b; " +
-	"pexpireat l2 90000; pexpireat t2 90000; pexpireat z 90000"
+	"pexpireat l2 90000; pexpireat t2 90000; pexpireat z 90000; " +
+	"xadd x 1 f v; xadd x 2 f v; xgroup create x g 0; xreadgroup group g c count 1 streams x >"
 
 // laterCommands has at least one call of every write command that takes keys. Each call is followed
 // by "->" and the keys that it causes to be withheld, if any.
@@ -49,8 +50,11 @@ zrangestore z g 0 -1 -> z; zunionstore z 1 g -> z; zinterstore z 1 g -> z; zdiff
 geoadd g 2 2 a -> g; geosearchstore z g fromlonlat 1 1 byradius 1 km -> z
 georadius g 1 1 1 km store z -> z; georadiusbymember g a 1 km storedist z -> z
 expire l2 999 ->; expire t2 999 ->; expire z 999 ->
+xadd x 3 f v -> x; xtrim x maxlen 1 -> x; xdel x 1 -> x; xsetid x 3 -> x; xack x g 1 -> x; xack x g 2 ->
+xreadgroup group g c streams x > -> x; xclaim x g d 0 1 -> x; xautoclaim x g d 0 - -> x
+xgroup create x g2 0 ->; xgroup createconsumer x g d ->; xgroup setid x g 0 -> x; xgroup destroy x g -> x; xgroup delconsumer x g c -> x
 pfadd p x -> p; pfmerge p p2 -> p
-flushdb -> g h l l2 p p2 s s2 t t2 z; swapdb 0 1 -> g h l l2 p p2 s s2 t t2 z`
+flushdb -> g h l l2 p p2 s s2 t t2 x z; swapdb 0 1 -> g h l l2 p p2 s s2 t t2 x z`
 
 // laterRig builds logs in which a FLUSHALL is the mistake.
 type laterRig struct {
@@ -72,7 +76,11 @@ func (r laterRig) call(args ...string) command.Request {
 		args = slices.Clone(args)
 		args[i] = string(command.DumpPayload(store.StringValue([]byte("6")), 0))
 	}
-	return req(r.table.ByName(args[0]), args[1:]...)
+	q := req(r.table.ByName(args[0]), args[1:]...)
+	if len(q.Spec.Sub) > 0 {
+		q.Spec = r.table.ByName(args[0] + "|" + args[1])
+	}
+	return q
 }
 
 // calls parses commands that are separated by semicolons.
@@ -96,7 +104,7 @@ func (r laterRig) replay(later ...command.Request) *raftfsm.Replay {
 
 // withheld returns the keys that a restore into a running cluster does not write.
 func (r laterRig) withheld(later ...command.Request) string {
-	keys := strings.Fields("g h l l2 p p2 s s2 t t2 z")
+	keys := strings.Fields("g h l l2 p p2 s s2 t t2 x z")
 	repair := r.replay(later...).Repair(false)
 	for _, c := range repair.Next(1 << 20) {
 		keys = slices.DeleteFunc(keys, func(key string) bool { return key == string(c.Args[1]) })
@@ -122,7 +130,7 @@ func TestEveryWriteCommandWithholdsItsKeys(t *testing.T) {
 			"transaction": transaction(nil, r.call(args...)),
 			"script":      r.call(append([]string{"eval", "return redis.pcall(unpack(ARGV))", "0"}, args...)...),
 		} {
-			if form == "script" && !r.table.ByName(args[0]).Scriptable() {
+			if form == "script" && !r.call(args...).Spec.Scriptable() {
 				continue
 			}
 			before, after := r.withheld(request, r.call("flushall")), r.withheld(r.call("flushall"), request)

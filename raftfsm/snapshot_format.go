@@ -31,7 +31,8 @@ import (
 //	kind, key version, length, RESP command
 //
 // where the command is SELECT or rebuilds all or part of a key (see snapshot_keys.go). The commands
-// alone form an append-only file that Redis can load; hash field TTLs require Redis 7.4.
+// alone form an append-only file that Redis can load, except for the records of streams. Hash field
+// TTLs require Redis 7.4.
 const (
 	snapshotMagic  = "HOLDFAST"
 	snapshotFormat = 2

@@ -140,7 +140,27 @@ func TestMalformedSnapshotIsRejected(t *testing.T) {
 	if err := readSnapshot(bytes.NewReader(forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockTrailer, end)), visitor{}); err != nil {
 		t.Fatalf("valid snapshot: %v", err)
 	}
+	stream := func(lines ...string) []byte {
+		records := data(recordKey, encodeCommand("XSETID k 5 0 0 0 1"))
+		for _, line := range lines {
+			records = append(records, record(recordMore, encodeCommand(line))...)
+		}
+		return forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, records, blockTrailer, one)
+	}
+	group, consumer, pending := "XGROUP k g 5 0 1", "XCONSUMER k c 1 1", "XPENDING k c 5 0 1 1"
+	if err := readSnapshot(bytes.NewReader(stream("XTEMPLATE k f", "XADD k 5 0 f v", group, consumer, pending)), visitor{}); err != nil {
+		t.Fatalf("valid snapshot with a stream: %v", err)
+	}
 	for name, encoded := range map[string][]byte{
+		"entry after last ID":   stream("XADD k 6 0 f v"),
+		"too many entries":      stream("XADD k 4 0 f v", "XADD k 5 0 f v"),
+		"entry twice":           stream("XADD k 4 0 f v", "XADD k 4 0 f v"),
+		"odd entry":             stream("XADD k 4 0 f"),
+		"group twice":           stream(group, group),
+		"long group name":       stream("XGROUP k " + strings.Repeat("g", 513) + " 5 0 1"),
+		"no group":              stream(consumer),
+		"no consumer":           stream(group, pending),
+		"pending twice":         stream(group, consumer, pending, pending),
 		"no head":               forge(blockSystem, system, blockDBMeta, side, blockTrailer, end),
 		"no system":             forge(blockHeader, head, blockDBMeta, side, blockTrailer, end),
 		"no metadata":           forge(blockHeader, head, blockSystem, system, blockTrailer, end),

@@ -241,17 +241,21 @@ func TestNoWaiterBlocksOnAvailableData(t *testing.T) {
 	t.Logf("seed %d", seed)
 	r, d := newWaitRig(t), dice.New(seed)
 	waited := 0
+	blocking := []string{
+		"BLPOP l1 x1 l2 0", "BZPOPMIN z1 z2 0", "BLMOVE l3 l1 LEFT LEFT 0", "BZPOPMAX x1 z3 0",
+		"XREADGROUP GROUP g alice BLOCK 0 STREAMS t1 >", "XREADGROUP GROUP G2 bob COUNT 1 BLOCK 0 STREAMS t1 >", "XGROUP CREATE t1 g $ MKSTREAM",
+	}
 	for seq := uint64(1); seq <= 4000; seq++ {
 		line := d.Command()
 		if d.IntN(3) == 0 {
-			line = strings.Fields([]string{"BLPOP l1 x1 l2 0", "BZPOPMIN z1 z2 0", "BLMOVE l3 l1 LEFT LEFT 0", "BZPOPMAX x1 z3 0"}[d.IntN(4)])
+			line = strings.Fields(blocking[d.IntN(len(blocking))])
 		}
 		q, ok := parseRequest(r.table, line)
 		if !ok {
 			continue
 		}
 		q.DB = d.IntN(2)
-		if q.Spec.Do.Wait != nil {
+		if q.MayBecomeWaiter() {
 			q.Wait = store.WaitID{Process: 1, Seq: seq}
 		}
 		if r.submit(q).Requests[0].Outcome == command.Waiting {
@@ -261,8 +265,8 @@ func TestNoWaiterBlocksOnAvailableData(t *testing.T) {
 		for _, w := range f.Waiters() {
 			for _, key := range w.Keys {
 				r.fsm.View(w.DB, func(rd *store.Reader) {
-					if e := rd.Peek([]byte(key)); e != nil && e.Value().Type() == w.Type {
-						t.Fatalf("after %q in database %d: %s is blocked on non-empty key %s in database %d", line, q.DB, w.Command, key, w.DB)
+					if !mustWait(rd, w, key) {
+						t.Fatalf("after %q in database %d: %s is blocked on ready key %s in database %d", line, q.DB, w.Command, key, w.DB)
 					}
 				})
 			}
@@ -272,6 +276,17 @@ func TestNoWaiterBlocksOnAvailableData(t *testing.T) {
 	if waited < 100 {
 		t.Errorf("only %d commands blocked", waited)
 	}
+}
+
+// mustWait reports whether w has a reason to stay blocked on key.
+func mustWait(r *store.Reader, w *store.Waiter, key string) bool {
+	e := r.Peek([]byte(key))
+	if hasType := e != nil && e.Type() == w.Type; !hasType || w.Type != store.TypeStream {
+		return !hasType && w.Type != store.TypeStream
+	}
+	s := r.Stream(e)
+	g, found := s.Group(w.Group)
+	return found && (s.Len() == 0 || !g.LastID.Less(s.IDAt(s.Len()-1)))
 }
 
 // action is one step of a random scenario: some requests, a blocking command or an operation.
@@ -286,13 +301,17 @@ func randomActions(rnd *rand.Rand, length int) (actions []action) {
 	of := func(choices ...string) string { return choices[rnd.IntN(len(choices))] }
 	key := func() string { return of("a", "b", "c", "d") }
 	for seq := uint64(1); len(actions) < length; seq++ {
-		switch rnd.IntN(12) {
+		switch rnd.IntN(14) {
 		case 0, 1, 2:
 			actions = append(actions, action{seq: seq, lines: []string{of("BLPOP ", "BRPOP ", "BZPOPMIN ") + key() + " " + key() + " 0"}})
 		case 3:
 			actions = append(actions, action{seq: seq, lines: []string{"BLMOVE " + key() + " " + key() + " LEFT RIGHT 0"}})
 		case 4:
 			actions = append(actions, action{seq: seq, lines: []string{"BLMPOP 0 2 " + key() + " " + key() + " LEFT COUNT 2"}})
+		case 7, 8:
+			stream, group := of("s", "t"), of("g", "h")
+			actions = append(actions, action{lines: []string{"XGROUP CREATE " + stream + " " + group + " $ MKSTREAM"}},
+				action{seq: seq, lines: []string{"XREADGROUP GROUP " + group + " c COUNT 1 BLOCK 0 STREAMS " + stream + " >"}})
 		case 5:
 			actions = append(actions, action{seq: 1 + rnd.Uint64N(seq), cancel: true})
 		case 6:
@@ -303,7 +322,7 @@ func randomActions(rnd *rand.Rand, length int) (actions []action) {
 			var lines []string
 			for range 1 + rnd.IntN(5) {
 				lines = append(lines, of("RPUSH "+key()+" x y", "RPUSH "+key()+" z", "LPOP "+key(), "ZADD "+key()+" 1 m 2 n", "DEL "+key(), "SET "+key()+" v",
-					"RENAME "+key()+" "+key(), "SWAPDB 0 1", "INCR n"))
+					"RENAME "+key()+" "+key(), "SWAPDB 0 1", "INCR n", "XADD s 1-* f v", "XADD t 1-* f v", "XGROUP DESTROY s g"))
 			}
 			actions = append(actions, action{lines: lines})
 		}

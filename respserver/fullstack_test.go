@@ -81,7 +81,7 @@ func startFullStack(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.
 	})
 	w.fsm = raftfsm.New(raftfsm.Config{
 		Store: w.store, Lookup: table.ByName, Clock: clock.System{}, Log: quiet, Sink: feedSink{w.feed},
-		Watch: []raftfsm.Watcher{respserver.NewInvalidator(w.tracked), w.feed},
+		Watch: []raftfsm.Watcher{respserver.NewInvalidator(w.tracked), w.feed, w.waits},
 		Waits: w.waits,
 		Called: func(reader int64, c *command.Call, reply resp.Value, work int64) {
 			w.RecordScriptCall(reader, c, reply, work)

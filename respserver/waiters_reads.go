@@ -118,38 +118,42 @@ func (b *blockedRead) attempt(c *command.Call, r *store.Reader, o command.Observ
 
 // runBlockedRead executes a segment that consists of one blocking read.
 func (c *client) runBlockedRead(s *step) {
-	until := now() + s.read.wait.Timeout
-	for again := true; again; {
+	until, why := now()+s.read.wait.Timeout, wakeNone
+	// If a key changes just before a timeout or CLIENT UNBLOCK, the read gets one more attempt.
+	for changed := true; changed && !why.closes(); {
 		// Watch first, so that a change between the read and the sleep is not missed.
 		x := c.srv.cfg.Waiters.watch(s.read, c.lc.interruptSleep)
 		if c.beginReads() {
 			c.readNextChunk()
 		}
-		again = s.reply.Kind() == resp.KindNullArray && c.awaitChange(s, x, until)
+		if changed = false; s.reply.Kind() == resp.KindNullArray && why == wakeNone {
+			why = c.awaitChange(x, until)
+			changed = why == wakeNone || len(x.result) > 0
+		}
 		c.srv.cfg.Waiters.unwatch(x)
+	}
+	switch {
+	case why.closes():
+		s.reply, c.lc.closing = resp.None, true
+	case why == wakeError && s.reply.Kind() == resp.KindNullArray:
+		s.reply = errUnblockedReply
 	}
 	c.encode(0, 1)
 }
 
-// awaitChange waits until a key of a blocked read changes, and reports whether that happened.
-// Otherwise it sets the step's final reply. until is ignored if the read has no timeout.
-func (c *client) awaitChange(s *step, x *waiter, until time.Duration) (changed bool) {
+// awaitChange waits until a key of a blocked read changes, in which case it returns wakeNone. until
+// is ignored if the read has no timeout.
+func (c *client) awaitChange(x *waiter, until time.Duration) (why wakeup) {
 	started, timeout := now(), time.Duration(0)
-	if s.read.wait.Timeout > 0 {
+	if x.read.wait.Timeout > 0 {
 		if timeout = until - started; timeout <= 0 {
-			return false
+			return wakeTimeout
 		}
 	}
-	why := wakeDisconnected
-	if c.replies.flush() == nil { // do not delay earlier replies
-		_, why = c.sleep(x, timeout)
+	if c.replies.flush() != nil { // do not delay earlier replies
+		return wakeDisconnected
 	}
+	_, why = c.sleep(x, timeout)
 	c.seg.timing.started += now() - started
-	switch {
-	case why == wakeError:
-		s.reply = errUnblockedReply
-	case why.closes():
-		s.reply, c.lc.closing = resp.None, true
-	}
-	return why == wakeNone
+	return why
 }

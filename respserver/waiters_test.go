@@ -20,7 +20,9 @@ func (p *peer) sendBlocking(r *testServer, n int, line string) {
 
 // blockingCase is a set of blocked clients and the commands that another client then sends.
 type blockingCase struct {
-	waiting  []string // one command per client, in order
+	// waiting has one command per client, in order. Commands that start with "!" instead prepare
+	// the data.
+	waiting  []string
 	commands []string
 }
 
@@ -54,7 +56,11 @@ func TestBlockingCommandsMatchRedis(t *testing.T) {
 		{[]string{"BLPOP k 0"}, []string{"FLUSHALL", "SET k 1", "FLUSHALL", "RPUSH k x"}},
 		{[]string{"BLPOP k 0"}, []string{"MULTI", "BLPOP k 0", "BLMOVE k m LEFT LEFT 0", "BZPOPMIN k 0", "EXEC", "RPUSH k x"}},
 	}
-	redis := testkit.StartRedis(t)
+	compareBlocking(t, testkit.StartRedis(t), cases)
+}
+
+func compareBlocking(t *testing.T, redis *testkit.Redis, cases []blockingCase) {
+	t.Helper()
 	w := startFullStack(t)
 	for _, proto := range []string{"2", "3"} {
 		for _, s := range cases {
@@ -78,12 +84,16 @@ func (s *blockingCase) run(t *testing.T, addr, proto string) (seen []string) {
 		return n
 	}
 	var waiting []*peer
-	for i, line := range s.waiting {
+	for _, line := range s.waiting {
+		if setup, ok := strings.CutPrefix(line, "!"); ok {
+			actor.do(setup)
+			continue
+		}
 		p := dialPeer(t, addr)
 		defer func() { _ = p.conn.Close() }()
 		p.do("HELLO " + proto)
 		p.send(line)
-		eventually(t, line+" is blocked", func() bool { return blocked() == fmt.Sprint(i+1) })
+		eventually(t, line+" is blocked", func() bool { return blocked() == fmt.Sprint(len(waiting)+1) })
 		waiting = append(waiting, p)
 	}
 	for _, line := range s.commands {

@@ -75,7 +75,7 @@ func TestReadyKeysAreDerivedFromEvents(t *testing.T) {
 
 	next := func(key string) (seq uint64) {
 		change(s, 0, func(tx *store.Tx) {
-			if w := tx.NextWaiter(store.WaitKey{Type: store.TypeList, Key: key}); w != nil {
+			if w := tx.NextWaiter(store.WaitKey{Type: store.TypeList, Key: key}, nil); w != nil {
 				seq = w.ID.Seq
 				tx.RemoveWaiter(w.ID)
 			}

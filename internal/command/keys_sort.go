@@ -170,7 +170,7 @@ func (op *sortOp) result(r *store.Reader) ([][]byte, error) {
 		return nil, nil
 	}
 	switch e.Type() {
-	case store.TypeString, store.TypeHash, store.TypeNone:
+	case store.TypeString, store.TypeHash, store.TypeStream, store.TypeNone:
 		return nil, resp.ErrWrongType
 	case store.TypeSet:
 		// Sort anyway, so that the stored order does not depend on the hash seed.
