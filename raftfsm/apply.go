@@ -25,7 +25,7 @@ type applier struct {
 	work  int64 // work used by the current entry so far
 	// readWork is the work spent on reads inside transactions, which run only on this node.
 	readWork int64
-	counts   struct{ commands, reads, expired, evicted uint64 }
+	counts   struct{ commands, reads, expired, expiredFields, evicted uint64 }
 	ended    []endedWait  // waiters released by the current unit; reused
 	laps     latency.Laps // measures command latency for entries that this node proposed
 

@@ -326,6 +326,8 @@ func (f *FSM) report(origin int64, events []store.Event) {
 		switch events[i].Class {
 		case store.ClassExpired:
 			f.applier.counts.expired++
+		case store.ClassHash:
+			f.applier.counts.expiredFields += events[i].Number
 		case store.ClassEvicted:
 			f.applier.counts.evicted++
 		default:
@@ -374,6 +376,7 @@ func (f *FSM) updateStats() {
 	f.stats.commands.Store(f.applier.counts.commands)
 	f.stats.reads.Store(f.applier.counts.reads)
 	f.stats.expired.Store(f.applier.counts.expired)
+	f.stats.expiredFields.Store(f.applier.counts.expiredFields)
 	f.stats.evicted.Store(f.applier.counts.evicted)
 	f.stats.work.Add(uint64(f.applier.work))
 }
@@ -384,21 +387,21 @@ func (f *FSM) called(c *command.Call, reply resp.Value, work int64) {
 	if f.cur.origin == 0 {
 		return
 	}
-	defer f.recoverAccounting(c)
+	defer f.recoverAccounting()
 	f.cfg.Called(f.cur.reader, c, reply, work)
 }
 
 // denied reports an ACL denial inside a script. It recovers from panics, as FSM.called does.
 func (f *FSM) denied(c *command.Call, why acl.Denial, object []byte) {
-	defer f.recoverAccounting(c)
+	defer f.recoverAccounting()
 	f.cfg.Denied(f.cur.origin, c, why, object)
 }
 
 // recoverAccounting recovers from a panic in Config.Called or Config.Denied. It must be deferred.
-func (f *FSM) recoverAccounting(c *command.Call) {
+func (f *FSM) recoverAccounting() {
 	if recover() != nil {
 		f.stats.panics.Add(1)
-		f.cfg.Log.Error("panic while recording statistics for a command called by a script", "cmd", c.Spec.FullName(), "location", crash.Location())
+		f.cfg.Log.Error("panic while recording statistics for a command called by a script", "location", crash.Location())
 	}
 }
 
@@ -475,33 +478,35 @@ func (f *FSM) databases() (n int) {
 
 // Stats holds counters since startup, for INFO and metrics.
 type Stats struct {
-	Entries  uint64 // entries applied
-	Commands uint64 // commands applied, including those in transactions
-	Reads    uint64 // inline reads
-	Expired  uint64 // keys expired
-	Evicted  uint64 // keys evicted
-	Panics   uint64 // recovered panics in commands
-	Steps    uint64 // times cluster time was stepped to match the majority's wall clocks
-	Work     uint64 // work units spent applying entries; a million take about 1 ms
+	Entries       uint64 // entries applied
+	Commands      uint64 // commands applied, including those in transactions
+	Reads         uint64 // inline reads
+	Expired       uint64 // keys expired
+	ExpiredFields uint64 // hash fields expired
+	Evicted       uint64 // keys evicted
+	Panics        uint64 // recovered panics in commands
+	Steps         uint64 // times cluster time was stepped to match the majority's wall clocks
+	Work          uint64 // work units spent applying entries; a million take about 1 ms
 }
 
 // Stats returns the FSM's counters.
 func (f *FSM) Stats() Stats {
 	_, steps := f.time.stats()
 	return Stats{
-		Steps:    steps,
-		Entries:  f.stats.entries.Load(),
-		Commands: f.stats.commands.Load(),
-		Reads:    f.stats.reads.Load(),
-		Expired:  f.stats.expired.Load(),
-		Evicted:  f.stats.evicted.Load(),
-		Panics:   f.stats.panics.Load(),
-		Work:     f.stats.work.Load(),
+		Steps:         steps,
+		Entries:       f.stats.entries.Load(),
+		Commands:      f.stats.commands.Load(),
+		Reads:         f.stats.reads.Load(),
+		Expired:       f.stats.expired.Load(),
+		ExpiredFields: f.stats.expiredFields.Load(),
+		Evicted:       f.stats.evicted.Load(),
+		Panics:        f.stats.panics.Load(),
+		Work:          f.stats.work.Load(),
 	}
 }
 
 // fsmStats holds the counters behind Stats. They are updated once per entry.
-type fsmStats struct{ entries, commands, reads, expired, evicted, panics, work atomic.Uint64 }
+type fsmStats struct{ entries, commands, reads, expired, expiredFields, evicted, panics, work atomic.Uint64 }
 
 // watermark is an applied index that can be waited on. It is safe for concurrent use.
 type watermark struct {

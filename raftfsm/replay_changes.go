@@ -202,7 +202,7 @@ func (t *changeTracker) markEvents(by origin, events []store.Event) {
 // key expired or publishing a message.
 func isWrite(e store.Event) bool {
 	const other = store.ClassExpired | store.ClassKeyMiss | store.ClassMessage | store.ClassShardMessage
-	return e.Class&other == 0 && e.Name != "hexpired"
+	return e.Class&other == 0 && e.Name != store.EventFieldsExpired
 }
 
 // mark records that a command affected k, which may be nil.

@@ -75,8 +75,7 @@ func (r *infoReport) stats() {
 	r.line("sync_full", followers.Copies)
 	r.line("sync_partial_ok", followers.Resumed)
 	r.line("sync_partial_err", followers.Refused)
-	r.line("expired_keys", r.node().Expired)
-	r.line("evicted_keys", r.node().Evicted)
+	r.removals()
 	r.line("evicted_clients", st.Closed.Evicted)
 	r.line("keyspace_hits", st.Keyspace.Hits)
 	r.line("keyspace_misses", st.Keyspace.Misses)
@@ -95,6 +94,15 @@ func (r *infoReport) stats() {
 	}
 	r.line("client_output_buffer_limit_disconnections", st.Closed.TooSlow)
 	r.line("internal_errors", st.Panics)
+}
+
+// removals writes the counts of expired and evicted data.
+func (r *infoReport) removals() {
+	if r.c.srv.cfg.Data != nil { // not on the Sentinel port
+		r.line("expired_subkeys", r.node().ExpiredFields)
+	}
+	r.line("expired_keys", r.node().Expired)
+	r.line("evicted_keys", r.node().Evicted)
 }
 
 // noReplID is the placeholder for an absent replication ID, as in Redis.
@@ -253,7 +261,7 @@ func (r *infoReport) errorStats() {
 func (r *infoReport) keyspace() {
 	for i, db := range r.node().Store.Databases {
 		if db.Keys > 0 {
-			r.line(fmt.Sprintf("db%d", i), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", db.Keys, db.Expiring, db.AverageTTL))
+			r.line(fmt.Sprintf("db%d", i), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d,subexpiry=%d", db.Keys, db.Expiring, db.AverageTTL, db.Subexpiring))
 		}
 	}
 }

@@ -91,7 +91,7 @@ func TestInfoSections(t *testing.T) {
 	text := p.do("INFO everything")
 	for _, line := range []string{
 		"redis_version:7.2.4", "holdfast_version:0.1.0", "redis_mode:standalone", "run_id:" + strings.Repeat("a", 40), "tcp_port:6379",
-		"connected_clients:1", "loading:0", "role:master", "cluster_enabled:0", "raft_term:7", "db0:keys=1,expires=0,avg_ttl=0",
+		"connected_clients:1", "loading:0", "role:master", "cluster_enabled:0", "raft_term:7", "db0:keys=1,expires=0,avg_ttl=0,subexpiry=0",
 		"maxmemory_policy:noeviction", "aof_enabled:1", "rdb_last_save_time:1000", "keyspace_hits:0",
 	} {
 		if !strings.Contains(text, line+"\r\n") {

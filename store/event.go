@@ -9,8 +9,11 @@ type Event struct {
 	Name   string // for a message, the payload
 	DB     int
 	Key    string // for a message, the channel
-	Number uint64 // the message number; 0 for keyspace events
+	Number uint64 // the message number, or the number of fields for EventFieldsExpired; otherwise 0
 }
+
+// EventFieldsExpired is the name of the event for hash fields that have expired.
+const EventFieldsExpired = "hexpired"
 
 // Event classes, with their notify-keyspace-events letters.
 const (

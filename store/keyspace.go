@@ -62,6 +62,7 @@ type table struct {
 	occupied      [shardCount / groupSize]uint64 // one bit per non-empty shard
 	groupLen      [shardCount / groupSize]int    // keys per group of shards
 	groupExpiring [shardCount / groupSize]int    // keys with a TTL per group of shards
+	subexpiring   int                            // number of hashes with field TTLs
 }
 
 // shard is a chained hash table. Its buckets are in hash order: each covers an equal range of the
@@ -195,6 +196,9 @@ func (ks *keyspace) count(e entry, sign int) {
 	ks.used.add(size, int64(sign))
 	ks.total.add(size, int64(sign))
 	ks.digest += uint64(sign) * e.digest()
+	if e.value.hasTTLs() {
+		ks.table.subexpiring += sign
+	}
 	if e.expireTime != 0 {
 		i := shardOf(e.hash)
 		ks.expiring += sign

@@ -14,6 +14,7 @@ type Stats struct {
 // DBStats holds the statistics of one database.
 type DBStats struct {
 	Keys, Expiring int
+	Subexpiring    int // hashes with field TTLs
 	// AverageTTL is the mean TTL, in ms, of a sample of the expiring keys.
 	AverageTTL int64
 }
@@ -33,6 +34,9 @@ func (s *Store) Stats(now int64) Stats {
 		st.Slabs.Add(keys.arena.Usage())
 		st.Compacting = st.Compacting || keys.compaction.running
 		st.Databases[i] = DBStats{Keys: keys.len, Expiring: keys.expiring, AverageTTL: keys.averageTTL(now)}
+		if keys.table != nil {
+			st.Databases[i].Subexpiring = keys.table.subexpiring
+		}
 	}
 	return st
 }

@@ -342,10 +342,12 @@ func (tx *Tx) expire(db int, e entry) entry {
 		tx.notify(ClassExpired, "expired", db, e.key())
 		return entry{}
 	}
+	fields := e.keys.borrow(e.value).Len()
 	rest := tx.editExpired(e)
 	tx.work += expiryWork(e.keys.borrow(e.value), rest)
 	tx.replace(e, rest)
-	tx.notify(ClassHash, "hexpired", db, e.key())
+	tx.notify(ClassHash, EventFieldsExpired, db, e.key())
+	tx.events[len(tx.events)-1].Number = uint64(fields - rest.Len())
 	if e.linked {
 		return e
 	}

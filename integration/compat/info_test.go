@@ -127,6 +127,38 @@ func TestInfoFieldsMatchRedis(t *testing.T) {
 	}
 }
 
+// INFO counts the hashes with field TTLs and the fields that have expired.
+func TestInfoCountsFieldExpiry(t *testing.T) {
+	t.Parallel()
+	checkFieldExpiryCounts(t, harness.DialMaster(t, harness.StartCluster(t, testkit.ClusterOptions{Size: 1})))
+}
+
+// Redis 8 reports the same counts.
+func TestFieldExpiryCountsOfNewerServers(t *testing.T) {
+	t.Parallel()
+	checkFieldExpiryCounts(t, testkit.MustDial(t, testkit.Redis8.Start(t).Addr()))
+}
+
+func checkFieldExpiryCounts(t *testing.T, c *testkit.Client) {
+	t.Helper()
+	for _, step := range []struct{ commands, hashes, expired string }{
+		{"HSET h a 1 b 2 c 3 d 4; HSET g a 1", "0", "0"},
+		{"HEXPIRE h 1000 FIELDS 2 a b; HEXPIRE g 1000 FIELDS 1 a; COPY g copy", "3", "0"},
+		{"SET g string; DEL copy", "1", "0"},
+		{"HPEXPIRE h 50 FIELDS 2 a c", "1", "2"},
+		{"HPEXPIRE h 50 FIELDS 2 b d", "0", "4"},
+	} {
+		for line := range strings.SplitSeq(step.commands, ";") {
+			c.MustDo(t, strings.Fields(line)...)
+		}
+		testkit.Eventually(t, harness.Timeout, step.commands, func() error {
+			info := testkit.ParseInfo(string(c.MustDo(t, "INFO").Text))
+			return testkit.Check(strings.HasSuffix(info["db0"], ",subexpiry="+step.hashes) && info["expired_subkeys"] == step.expired,
+				"db0 is %s and expired_subkeys is %s", info["db0"], info["expired_subkeys"])
+		})
+	}
+}
+
 // newerFields lists INFO fields that Redis added after OracleVersion.
 var newerFields = []string{
 	"redis_git_dirty", "availability_zone", "total_watched_keys", "watching_clients", "evicted_scripts", "current_eviction_exceeded_time",

@@ -19,12 +19,13 @@ func (m *Monitor) Info() respserver.Info {
 	v, stats, c := m.cfg.Raft.View(), m.cfg.FSM.Stats(), m.cfg.Settings.Config()
 	current := m.storeStats()
 	info := respserver.Info{
-		Store:   current.stats,
-		Expired: int64(stats.Expired),
-		Evicted: int64(stats.Evicted),
-		Memory:  respserver.MemoryLimits{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: m.cfg.Memory.Limit()},
-		Raft:    raftLines(&v, m.cfg.FSM, current.digest, m.cfg.Members.Self().Level),
-		TLS:     tlsInfo(m.cfg.Certs),
+		Store:         current.stats,
+		Expired:       int64(stats.Expired),
+		ExpiredFields: int64(stats.ExpiredFields),
+		Evicted:       int64(stats.Evicted),
+		Memory:        respserver.MemoryLimits{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: m.cfg.Memory.Limit()},
+		Raft:          raftLines(&v, m.cfg.FSM, current.digest, m.cfg.Members.Self().Level),
+		TLS:           tlsInfo(m.cfg.Certs),
 	}
 	if m.cfg.SettingsCheck.Overridden() {
 		info.Extra = append(info.Extra, respserver.Pair{Name: "settings_differ_from_cluster", Value: "1"})
