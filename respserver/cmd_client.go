@@ -45,8 +45,8 @@ func checkLabel(b []byte, errBadChars error) error {
 
 func clientSetInfo(conn command.Conn, args [][]byte) resp.Value {
 	var set func(p *clientAttrs)
-	option := strings.ToLower(string(args[2]))
-	switch option {
+	option := string(args[2])
+	switch strings.ToLower(option) {
 	case "lib-name":
 		set = func(p *clientAttrs) { p.libName = string(args[3]) }
 	case "lib-ver":

@@ -11,7 +11,12 @@ var listGenerators = []generator{
 	func(d Dice) []string { return []string{d.pick("LPOP", "RPOP"), d.keyOf("l"), d.index()} },
 	func(d Dice) []string { return []string{"LRANGE", d.keyOf("l"), d.index(), d.index()} },
 	func(d Dice) []string { return []string{"LINDEX", d.keyOf("l"), d.index()} },
-	func(d Dice) []string { return []string{d.pick("LSET", "LREM"), d.keyOf("l"), d.index(), d.element()} },
+	func(d Dice) []string { return []string{"LREM", d.keyOf("l"), d.index(), d.element()} },
+	func(d Dice) []string {
+		// Avoid indexes near the 64-bit limits, which overflow in Redis 7.2 and later.
+		index := d.index()
+		return []string{"LSET", d.keyOf("l"), index[:min(len(index), 16)], d.element()}
+	},
 	func(d Dice) []string {
 		return []string{"LINSERT", d.keyOf("l"), d.randomCase(d.pick("BEFORE", "AFTER", "AFTER", "BEFORE", "FOO")), d.element(), d.element()}
 	},
