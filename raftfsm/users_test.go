@@ -60,7 +60,7 @@ func (r *usersRig) as(user, line string) command.Request {
 }
 
 const (
-	denied  = "-NOPERM this user has no permissions to run the '"
+	denied  = "-NOPERM User app has no permissions to run the '"
 	noGet   = denied + "get' command\r\n"
 	noSet   = denied + "set' command\r\n"
 	noUsers = denied + "acl|setuser' command\r\n"

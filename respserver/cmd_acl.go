@@ -192,13 +192,13 @@ func aclDryRun(conn command.Conn, args [][]byte) resp.Value {
 	}
 	switch denial, object := s.Denies(u, args[3:]); denial {
 	case acl.DeniedCommand:
-		return resp.BulkString("This user has no permissions to run the '" + s.FullName() + "' command")
+		return resp.BulkString("User " + u.Name() + " has no permissions to run the '" + s.FullName() + "' command")
 	case acl.DeniedKey:
-		return resp.BulkString("This user has no permissions to access the '" + string(object) + "' key")
+		return resp.BulkString("User " + u.Name() + " has no permissions to access the '" + string(object) + "' key")
 	case acl.DeniedAllKeys:
-		return resp.BulkString(s.DenialError(denial, object).Error())
+		return resp.BulkString(s.DenialError(u.Name(), denial, object).Error())
 	case acl.DeniedChannel:
-		return resp.BulkString("This user has no permissions to access the '" + string(object) + "' channel")
+		return resp.BulkString("User " + u.Name() + " has no permissions to access the '" + string(object) + "' channel")
 	case acl.Permitted:
 	}
 	return resp.OK

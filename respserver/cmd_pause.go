@@ -1,12 +1,14 @@
 package respserver
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
 )
 
 // pauseGate implements CLIENT PAUSE for all connections. It is safe for concurrent use.
@@ -56,8 +58,21 @@ func (p *pause) blocks(writes bool) bool {
 // WritesPaused reports whether CLIENT PAUSE is holding back writes.
 func (s *Server) WritesPaused() bool { return s.pause.current.Load().blocks(true) }
 
-func (c *client) mayWrite(e *entry) bool {
-	return e.spec.Do.Route == command.RouteWrite || e.spec.Has(command.FlagMayReplicate) || e.isExec && c.tx != nil && c.tx.hasLogged
+// mayWrite reports whether CLIENT PAUSE WRITE applies to a command or, for EXEC, to any queued one.
+func (c *client) mayWrite(e *entry, args [][]byte) bool {
+	stored := sync.OnceValue(c.storedScripts)
+	if e.isExec && c.tx != nil {
+		return slices.ContainsFunc(c.tx.queue, func(q call) bool { return q.Spec.MayWrite(q.Args, stored) })
+	}
+	return e.spec.MayWrite(args, stored)
+}
+
+// storedScripts returns the cluster's scripts and functions, or nil if the node cannot serve reads.
+func (c *client) storedScripts() (stored *store.Scripts) {
+	if c.state.awaitReadBarrier() {
+		c.srv.cfg.Data.View(0, func(r *store.Reader) { stored = r.Scripts() })
+	}
+	return stored
 }
 
 // wait blocks while the pause applies. It returns false if the connection is closing.
@@ -79,18 +94,20 @@ func (p *pauseGate) wait(writes bool, woken <-chan wakeup, result <-chan struct{
 	return true
 }
 
-// awaitPause blocks while command e is paused by CLIENT PAUSE. It returns false if the connection
-// is closing.
-func (c *client) awaitPause(e *entry) bool {
+// awaitPause blocks while command e is paused by CLIENT PAUSE. It returns false if the command was
+// rejected or the connection is closing.
+func (c *client) awaitPause(e *entry, args [][]byte, muted bool) bool {
 	at := c.srv.pause.current.Load()
-	if at == nil {
+	if !at.blocks(true) {
 		return true
 	}
-	writes := c.mayWrite(e)
+	if !c.runSegmentBefore(e, muted) { // an earlier command may load the script that e runs
+		return false
+	}
+	writes := c.mayWrite(e, args)
 	if !at.blocks(writes) {
 		return true
 	}
-	c.runSegment()
 	if c.replies.flush() != nil { // do not delay earlier replies
 		return false
 	}

@@ -47,3 +47,35 @@ func TestWritePauseMatchesRedis(t *testing.T) {
 		t.Errorf("blocked commands are %q, want %q", got, want)
 	}
 }
+
+// As in redis-server, CLIENT PAUSE WRITE blocks a script or function unless it declares no-writes.
+func TestWritePauseSparesReadOnlyScripts(t *testing.T) {
+	const reads, writes = "#!lua flags=no-writes\nreturn 1", "#!lua\nreturn 1"
+	const library = `#!lua name=l
+		redis.register_function{function_name='reads', callback=function() return 1 end, flags={'no-writes'}}
+		redis.register_function('writes', function() return 1 end)`
+	for _, addr := range []string{testkit.StartRedis(t).Addr(), startFullStack(t).addr} {
+		admin := testkit.MustDial(t, addr)
+		admin.MustDo(t, "FUNCTION", "LOAD", library)
+		readsSHA, writesSHA := admin.MustDo(t, "SCRIPT", "LOAD", reads), admin.MustDo(t, "SCRIPT", "LOAD", writes)
+		admin.MustDo(t, "CLIENT", "PAUSE", "3600000", "WRITE")
+		served := [][]string{
+			{"EVAL", reads, "0"}, {"EVALSHA", strings.ToUpper(string(readsSHA.Text)), "0"}, {"FCALL", "Reads", "0"}, {"SCRIPT", "LOAD", writes},
+		}
+		c := testkit.MustDial(t, addr)
+		for _, args := range slices.Concat(served, [][]string{{"MULTI"}}, served, [][]string{{"EXEC"}}) {
+			c.MustDo(t, args...)
+		}
+		held := [][]string{{"EVAL", writes, "0"}, {"EVAL", "return 1", "0"}, {"EVALSHA", string(writesSHA.Text), "0"}, {"FCALL", "writes", "0"}}
+		for _, args := range held {
+			if err := testkit.MustDial(t, addr).Send(args...); err != nil {
+				t.Fatal(err)
+			}
+		}
+		testkit.Eventually(t, testTimeout, "the other scripts are blocked", func() error {
+			n := strings.Count(string(admin.MustDo(t, "CLIENT", "LIST").Text), " flags=b ")
+			return testkit.Check(n == len(held), "%d clients are blocked", n)
+		})
+		admin.MustDo(t, "CLIENT", "UNPAUSE")
+	}
+}

@@ -1,26 +1,29 @@
 package respserver
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
 )
 
 func waitSpecs() []*command.Spec {
 	base := func(name string, arity int, since string, do handler) *command.Spec {
-		s := serverSpec(name, arity, command.FlagNoScript, since, do)
+		s := serverSpec(name, arity, 0, since, do)
 		s.Group = "generic"
 		s.Tips = []string{"request_policy:all_shards", "response_policy:agg_min"}
 		return s
 	}
 	replicas := withDocs(base("wait", 3, "3.0.0", waitCommand), "numreplicas timeout",
 		"Blocks until replicas have acknowledged the connection's writes.")
+	replicas.Do.InScript = waitInScript
 	logs := withDocs(base("waitaof", 4, "7.2.0", waitAOF), "numlocal numreplicas timeout",
 		"Blocks until the connection's writes are on disk locally and on replicas.")
 	logs.Newer = true
-	logs.Flags |= command.FlagDurable
+	logs.Flags |= command.FlagNoScript | command.FlagDurable
 	return []*command.Spec{replicas, logs}
 }
 
@@ -62,6 +65,17 @@ func waitCommand(conn command.Conn, args [][]byte) resp.Value {
 		return resp.Err(err)
 	}
 	return resp.Int(n)
+}
+
+// waitInScript implements WAIT in a script, where it does not block. It reports no replicas,
+// because every node must compute the same reply.
+func waitInScript(_ *store.Reader, args [][]byte) resp.Value {
+	_, errCount := resp.ParseInt(args[1])
+	_, errTimeout := parseTimeout(args[2])
+	if err := cmp.Or(errCount, errTimeout); err != nil {
+		return resp.Err(err)
+	}
+	return resp.Zero
 }
 
 // waitAOF implements WAITAOF. Every acknowledgment, including the local one, implies an fsync.

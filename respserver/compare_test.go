@@ -176,3 +176,35 @@ func TestWatchOfMissingKeyMatchesRedis(t *testing.T) {
 		}
 	}
 }
+
+// As in redis-server, each error of a script's commands is counted once, whether the script catches
+// it, returns it or fails with it.
+func TestScriptErrorStatsMatchRedis(t *testing.T) {
+	redis, w := testkit.StartRedis(t), startFullStack(t)
+	for _, body := range []string{
+		"redis.pcall('incr','list') redis.pcall('incr','list') return 1",
+		"return redis.pcall('incr','list')",
+		"return redis.call('incr','list')",
+		"local e = redis.pcall('llen','list','x') redis.pcall('get','list') return e",
+		"redis.pcall('get','list') return redis.error_reply('MINE x')",
+		"redis.pcall('nosuch') error('x')",
+		"redis.pcall('multi') redis.pcall('set','a','b','c') redis.pcall() return redis.call('nosuch')",
+		"pcall(redis.call,'get','list')",
+	} {
+		for _, eval := range []string{"EVAL", "EVAL_RO"} {
+			stats := func(addr string) []string {
+				c := testkit.MustDial(t, addr)
+				replies, err := c.Pipeline([]string{"RPUSH", "list", "a"}, []string{"CONFIG", "RESETSTAT"},
+					[]string{eval, body, "0"}, []string{"INFO", "commandstats", "errorstats"})
+				if err != nil {
+					t.Fatal(err)
+				}
+				withoutTimes := regexp.MustCompile(`usec=.*,rej`).ReplaceAllString(string(replies[3].Text), "rej")
+				return slices.Sorted(strings.SplitSeq(withoutTimes, "\r\n"))
+			}
+			if got, want := stats(w.addr), stats(redis.Addr()); !slices.Equal(got, want) {
+				t.Errorf("%s %s:\n got %q\nwant %q", eval, body, got, want)
+			}
+		}
+	}
+}

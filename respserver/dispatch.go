@@ -25,7 +25,7 @@ func (c *client) handle(args [][]byte) {
 		}
 		return
 	}
-	if !c.awaitPause(e) {
+	if !c.awaitPause(e, args, muted) {
 		return
 	}
 	s := step{call: call{Call: c.newCall(e, args), entry: e}, muted: muted}

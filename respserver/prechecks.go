@@ -100,7 +100,7 @@ func checkPermission(c *client, e *entry, args [][]byte) error {
 		object = []byte(e.name)
 	}
 	c.srv.diag.aclLog.record(c, &aclDenial{reason: reasonOf(denial), object: object, user: u.Name(), userExists: true})
-	return e.spec.DenialError(denial, object)
+	return e.spec.DenialError(u.Name(), denial, object)
 }
 
 // checkLoading rejects commands while the node is catching up after startup or installing a

@@ -36,7 +36,9 @@ func (r *recorder) count(q *call, reply resp.Value, share time.Duration) {
 	}
 	if reply.IsError() {
 		q.entry.failed.Add(1)
-		r.srv.stats.errors.count(resp.Error(reply.Bytes()))
+		if !reply.IsCounted() {
+			r.srv.stats.errors.count(resp.Error(reply.Bytes()))
+		}
 		return
 	}
 	r.run.countLookups(q.entry.lookups, reply)

@@ -95,10 +95,19 @@ const (
 // estimated at about one nanosecond per work unit. reader is the client ID if the script's reads
 // are tracked, and 0 otherwise. It is safe for concurrent use.
 func (s *Server) RecordScriptCall(reader int64, c *command.Call, reply resp.Value, work int64) {
+	q := call{Call: *c, entry: s.table.entries[c.Spec]}
+	if reply.IsError() {
+		s.stats.errors.count(resp.Error(reply.Bytes()))
+	}
+	if c.Rejected {
+		if q.entry != nil {
+			q.entry.rejected.Add(1)
+		}
+		return
+	}
 	if reader != 0 {
 		rememberCall(s.tracking, reader, c)
 	}
-	q := call{Call: *c, entry: s.table.entries[c.Spec]}
 	k := callRun{entry: q.entry, elapsed: time.Duration(work), calls: 1}
 	if reply.IsError() {
 		q.entry.failed.Add(1)

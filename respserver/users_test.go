@@ -87,7 +87,7 @@ func TestBroadcastTrackingRespectsKeyPatterns(t *testing.T) {
 	w := startFullStack(t)
 	admin := w.dial(t)
 	admin.want("ACL SETUSER shop on >pw +@all ~session:* %R~cart* ~a?c*", "OK")
-	const noKey = "!NOPERM this user has no permissions to access one of the keys used as arguments"
+	const noKey = "!NOPERM No permissions to access a key"
 	for prefixes, want := range map[string]string{
 		"": noKey, "PREFIX s": noKey, "PREFIX session:": "OK", "PREFIX session:1 PREFIX cart": "OK", "PREFIX session: PREFIX b": noKey, "PREFIX a?cd": noKey,
 	} {

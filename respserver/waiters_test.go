@@ -228,7 +228,7 @@ func TestPermissionIsCheckedWhenAClientIsServed(t *testing.T) {
 	p.sendBlocking(w.testServer, 1, "BLPOP k 0")
 	q.want("ACL SETUSER app -blpop", "OK")
 	q.want("RPUSH k x", ":1")
-	p.wantAll("!NOPERM this user has no permissions to run the 'blpop' command")
+	p.wantAll("!NOPERM User app has no permissions to run the 'blpop' command")
 	q.want("LPOP k", "x")
 }
 

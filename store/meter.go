@@ -11,10 +11,12 @@ type Meter struct {
 	limit   int64 // total work at which the running command must stop
 	outer   int64 // total work at which the request or running script must stop
 	started int64 // total work when the script's current command started
-	// scriptWork is the work done by finished scripts. scriptReplies is the size of their replies
-	// in bytes.
-	scriptWork, scriptReplies int64
-	trial                     bool // the request runs with the reduced limit of Store.TryView
+	trial   bool  // the request runs with the reduced limit of Store.TryView
+	scripts struct {
+		work    int64 // work done by finished scripts
+		replies int64 // size of their replies in bytes
+		running bool
+	}
 }
 
 func newMeter(limit int64) Meter { return Meter{limit: limit, outer: limit} }
@@ -48,16 +50,20 @@ func (m *Meter) IsTrial() bool { return m.trial }
 // own reply.
 func (m *Meter) RunScript(limit int64, run func(earlierReplies int64) (reply int64)) {
 	left, start := m.Left(), m.work
-	m.outer = start + limit - m.scriptWork
-	m.limit = m.outer
+	m.outer = start + limit - m.scripts.work
+	m.limit, m.scripts.running = m.outer, true
 	defer func() {
+		m.scripts.running = false
 		m.work = m.Work()
-		m.scriptWork += m.work - start
+		m.scripts.work += m.work - start
 		m.outer = m.work + left
 		m.limit = m.outer
 	}()
-	m.scriptReplies += run(m.scriptReplies)
+	m.scripts.replies += run(m.scripts.replies)
 }
+
+// InScript reports whether the running command was called by a script.
+func (m *Meter) InScript() bool { return m.scripts.running }
 
 // BeginCommand marks the start of a command called by a script. The command is limited to MaxWork
 // until EndCommand is called.

@@ -25,12 +25,12 @@ func blockingListSpecs() []*Spec {
 	moves := twoKeys(KeyRW|KeyAccess|KeyDelete, KeyRW|KeyInsert)
 	return []*Spec{
 		{
-			Name: "blpop", Arity: -3, Flags: FlagNoScript | FlagBlocking, Keys: blockingPopKeys(), Since: "2.0.0", Complexity: "O(N) in the number of keys",
+			Name: "blpop", Arity: -3, Flags: FlagBlocking, Keys: blockingPopKeys(), Since: "2.0.0", Complexity: "O(N) in the number of keys",
 			Summary: "Pops the head element of the first non-empty list, blocking until an element is available.", Syntax: "key [key ...] timeout",
 			Do: Waits(-1, parseAnyPop(firstEnd), popWithKey, waitForAny(store.TypeList)),
 		},
 		{
-			Name: "brpop", Arity: -3, Flags: FlagNoScript | FlagBlocking, Keys: blockingPopKeys(), Since: "2.0.0", Complexity: "O(N) in the number of keys",
+			Name: "brpop", Arity: -3, Flags: FlagBlocking, Keys: blockingPopKeys(), Since: "2.0.0", Complexity: "O(N) in the number of keys",
 			Summary: "Pops the tail element of the first non-empty list, blocking until an element is available.", Syntax: "key [key ...] timeout",
 			Do: Waits(-1, parseAnyPop(lastEnd), popWithKey, waitForAny(store.TypeList)),
 		},
@@ -41,13 +41,13 @@ func blockingListSpecs() []*Spec {
 			Do:      Waits(1, parseCountedPop("left", "right"), lmpop, waitForCounted(store.TypeList)),
 		},
 		{
-			Name: "blmove", Arity: 6, Flags: FlagDenyOOM | FlagNoScript | FlagBlocking, Keys: moves, Since: "6.2.0", Complexity: "O(1)",
+			Name: "blmove", Arity: 6, Flags: FlagDenyOOM | FlagBlocking, Keys: moves, Since: "6.2.0", Complexity: "O(1)",
 			Summary: "Moves an element from one list to another and returns it, blocking until an element is available.",
 			Syntax:  "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout",
 			Do:      Waits(-1, parseLMove, lmove, waitForSource),
 		},
 		{
-			Name: "brpoplpush", Arity: 4, Flags: FlagDenyOOM | FlagNoScript | FlagBlocking, Keys: moves, Since: "2.2.0", Complexity: "O(1)",
+			Name: "brpoplpush", Arity: 4, Flags: FlagDenyOOM | FlagBlocking, Keys: moves, Since: "2.2.0", Complexity: "O(1)",
 			Deprecated: "6.2.0", ReplacedBy: "`BLMOVE` with the `RIGHT` and `LEFT` arguments",
 			Summary: "Moves the tail element of a list to the head of another, blocking until an element is available.",
 			Syntax:  "source destination timeout",
@@ -59,7 +59,7 @@ func blockingListSpecs() []*Spec {
 func blockingSortedSetSpecs() []*Spec {
 	pop := func(name, which string, from end) *Spec {
 		return &Spec{
-			Name: name, Arity: -3, Flags: FlagNoScript | FlagBlocking | FlagFast, Keys: blockingPopKeys(), Since: "5.0.0",
+			Name: name, Arity: -3, Flags: FlagBlocking | FlagFast, Keys: blockingPopKeys(), Since: "5.0.0",
 			Complexity: "O(log(N)) in the size of the sorted set",
 			Summary:    "Pops the " + which + "-scoring member of the first non-empty sorted set, blocking until a member is available.",
 			Syntax:     "key [key ...] timeout",

@@ -26,6 +26,9 @@ type Call struct {
 	ClusterMode bool
 	// NoTouch keeps reads from updating access times. It is not forwarded to other nodes.
 	NoTouch bool
+	// Rejected is set if a script called the command but was not allowed to. Spec is then nil if
+	// the command is unknown.
+	Rejected bool
 	// PriorArgs is set if the command was called by a script. It is the total number of arguments
 	// in the script's earlier commands.
 	PriorArgs int32
@@ -39,8 +42,8 @@ type Observer interface {
 	// Ran is called after command i of a transaction has run. It receives the work charged for that
 	// command (see store.Meter) and may record the elapsed time with Exec.SetDuration.
 	Ran(x *Exec, i int, work int64)
-	// Called is like Ran, but is invoked for each command that a script calls. It must not retain
-	// c.
+	// Called is like Ran, but is invoked for each command that a script calls, even a rejected
+	// one. It must not retain c.
 	Called(c *Call, reply resp.Value, work int64)
 	// Denied is called when a script calls a command that the user may not run. The why and object
 	// arguments are the results of Spec.Denies. Denied must not retain c or object.

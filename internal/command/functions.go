@@ -14,11 +14,13 @@ import (
 func (x *scripting) callSpecs() []*Spec {
 	const syntax = "function numkeys [key [key ...]] [arg [arg ...]]"
 	const complexity = "Depends on the function that is executed."
+	call := scriptHandler(RouteReplicated, parseFunctionCall, x.callFunction)
+	call.declared = x.functionFlags
 	return []*Spec{
 		{
 			Name: "fcall", Arity: -3, Flags: scriptFlags | FlagMayReplicate, Keys: scriptKeys(KeyRW | KeyAccess | KeyUpdate),
 			Since: "7.0.0", Complexity: complexity, Summary: "Executes a function from a loaded library.", Syntax: syntax,
-			Do: scriptHandler(RouteReplicated, parseFunctionCall, x.callFunction),
+			Do: call,
 		},
 		{
 			Name: "fcall_ro", Arity: -3, Flags: scriptFlags, Keys: scriptKeys(KeyRO | KeyAccess),
@@ -78,21 +80,38 @@ func parseFunctionCall(args [][]byte) (scriptCall, error) {
 	return c, err
 }
 
-func (x *scripting) callFunction(sc *ScriptContext, c scriptCall) resp.Value {
-	name := string(c.script)
-	library, known := sc.r.Scripts().Get(store.ScriptFunction, strings.ToLower(name))
+// findFunction returns the named function and its library. The error can be sent to the client.
+func (x *scripting) findFunction(stored *store.Scripts, name string) (*script.Library, *script.Function, error) {
+	library, known := stored.Get(store.ScriptFunction, strings.ToLower(name))
 	if !known {
-		return resp.Err(resp.ErrNoFunction)
+		return nil, nil, resp.ErrNoFunction
 	}
-	code, _ := sc.r.Scripts().Get(store.ScriptLibrary, library)
+	code, _ := stored.Get(store.ScriptLibrary, library)
 	l, err := x.engine.Library(code)
 	if err != nil {
-		return resp.Err(err)
+		return nil, nil, err
 	}
-	sc.Spend(cachedWork(l.Size()))
-	f := l.Find(name)
-	if f == nil { // ToLower maps some non-ASCII letters to ASCII, but Find does not
-		return resp.Err(resp.ErrNoFunction)
+	if f := l.Find(name); f != nil {
+		return l, f, nil
+	}
+	return l, nil, resp.ErrNoFunction // ToLower maps some non-ASCII letters to ASCII, but Find does not
+}
+
+func (x *scripting) functionFlags(stored *store.Scripts, name []byte) script.Flags {
+	_, f, err := x.findFunction(stored, string(name))
+	if err != nil {
+		return 0
+	}
+	return f.Flags
+}
+
+func (x *scripting) callFunction(sc *ScriptContext, c scriptCall) resp.Value {
+	l, f, err := x.findFunction(sc.r.Scripts(), string(c.script))
+	if l != nil {
+		sc.Spend(cachedWork(l.Size()))
+	}
+	if err != nil {
+		return resp.Err(err)
 	}
 	if err := sc.applyFlags(f.Flags); err != nil {
 		return resp.Err(err)

@@ -173,8 +173,8 @@ func (op *sortOp) result(r *store.Reader) ([][]byte, error) {
 	case store.TypeString, store.TypeHash, store.TypeStream, store.TypeNone:
 		return nil, resp.ErrWrongType
 	case store.TypeSet:
-		// Sort anyway, so that the stored order does not depend on the hash seed.
-		if op.unsorted && op.store != nil {
+		// Sort anyway, as Redis does, so that stored data does not depend on the hash seed.
+		if op.unsorted && (op.store != nil || r.InScript()) {
 			op.unsorted, op.alpha, op.by = false, true, nil
 		}
 	case store.TypeList, store.TypeSortedSet:

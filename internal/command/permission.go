@@ -19,18 +19,13 @@ func (c *Call) permit(u *acl.User, hasUsers bool, m *store.Meter) error {
 	if m.Left() < 0 {
 		return resp.ErrWork
 	}
-	return c.Spec.DenialError(c.Spec.denies(u, c.Args, m))
+	denial, object := c.Spec.denies(u, c.Args, m)
+	return c.Spec.DenialError(c.User, denial, object)
 }
 
-// Permit returns an error reply if u may not call the command with args, which must have a valid
-// arity. A nil u represents a deleted user, who has no permissions.
-func (s *Spec) Permit(u *acl.User, args [][]byte) error {
-	return s.DenialError(s.Denies(u, args))
-}
-
-// DenialError converts the results of Denies to an error reply. It returns nil if the call is
-// permitted.
-func (s *Spec) DenialError(d acl.Denial, object []byte) error {
+// DenialError converts the results of Denies for the named user to an error reply. It returns nil
+// if the call is permitted.
+func (s *Spec) DenialError(user string, d acl.Denial, object []byte) error {
 	switch d {
 	case acl.Permitted:
 		return nil
@@ -42,11 +37,12 @@ func (s *Spec) DenialError(d acl.Denial, object []byte) error {
 		return resp.OptionDenied(object, s.Name)
 	case acl.DeniedCommand:
 	}
-	return resp.CommandDenied(s.FullName())
+	return resp.CommandDenied(user, s.FullName())
 }
 
 // Denies returns the reason why u may not make a call, together with the offending key, channel or
-// option. The returned object aliases args.
+// option. The returned object aliases args, which must have a valid arity. A nil u represents a
+// deleted user, who has no permissions.
 func (s *Spec) Denies(u *acl.User, args [][]byte) (denial acl.Denial, object []byte) {
 	return s.denies(u, args, new(store.Meter))
 }

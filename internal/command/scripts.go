@@ -46,9 +46,11 @@ func (x *scripting) runSpecs() []*Spec {
 	eval.Do.compile = x.compile
 	evalRO := reads(spec("eval_ro", "7.0.0", byText, "Runs a read-only Lua script.", parseScriptCall, x.eval))
 	eval.Do.scriptSource, evalRO.Do.scriptSource = true, true
+	evalSha := spec("evalsha", "2.6.0", byName, "Runs a cached Lua script, identified by its SHA-1 digest.", parseShaCall, x.evalSha)
+	eval.Do.declared, evalSha.Do.declared = sourceFlags, cachedFlags
 	return []*Spec{
 		eval,
-		spec("evalsha", "2.6.0", byName, "Runs a cached Lua script, identified by its SHA-1 digest.", parseShaCall, x.evalSha),
+		evalSha,
 		evalRO,
 		reads(spec("evalsha_ro", "7.0.0", byName, "Runs a cached read-only Lua script, identified by its SHA-1 digest.", parseShaCall, x.evalSha)),
 	}
@@ -131,6 +133,25 @@ func lookupScript(s *store.Scripts, name string) (text string, loaded, known boo
 	}
 	text, known = s.Get(store.ScriptRecent, name)
 	return text, false, known
+}
+
+func sourceFlags(_ *store.Scripts, text []byte) script.Flags {
+	return script.DeclaredFlags(string(text))
+}
+
+func cachedFlags(stored *store.Scripts, sha []byte) script.Flags {
+	text, _, _ := lookupScript(stored, strings.ToLower(string(sha)))
+	return script.DeclaredFlags(text)
+}
+
+// MayWrite reports whether a call with a valid arity may change data or publish a message, and must
+// therefore wait during CLIENT PAUSE WRITE. It calls stored only to look up the flags of a script
+// or function.
+func (s *Spec) MayWrite(args [][]byte, stored func() *store.Scripts) bool {
+	if s.Do.declared != nil {
+		return s.Do.declared(stored(), args[1])&script.NoWrites == 0
+	}
+	return s.Do.Route == RouteWrite || s.Has(FlagMayReplicate)
 }
 
 // CompileScripts precompiles the scripts and libraries of a restored state. This may take seconds,

@@ -51,12 +51,15 @@ func (sc *ScriptContext) Call(args [][]byte) resp.Value {
 	sc.inner = Call{DB: sc.db, Args: args, User: sc.outer.User, PriorArgs: sc.argCount}
 	sc.argCount += int32(len(args))
 	c := &sc.inner
-	if err := sc.resolve(c); err != nil {
-		return resp.Err(err)
-	}
-	if err := c.Spec.Do.Check(args); err != nil {
+	err := sc.resolve(c)
+	if c.Rejected = err != nil; !c.Rejected {
 		// Fail before allocating a version number, so that all nodes agree on later versions.
-		return resp.Err(err)
+		err = c.Spec.Do.Check(args)
+	}
+	if err != nil {
+		reply := resp.Err(err)
+		sc.observer.Called(c, reply, 0)
+		return reply
 	}
 	before := sc.r.Work()
 	sc.r.BeginCommand()
@@ -85,15 +88,15 @@ func (sc *ScriptContext) execute(c *Call) resp.Value {
 // same order as in Redis.
 func (sc *ScriptContext) resolve(c *Call) error {
 	spec, err := sc.outer.Spec.table.Lookup(c.Args)
-	switch {
-	case spec == nil || spec.Level > sc.r.Level():
+	if spec == nil || spec.Level > sc.r.Level() {
 		return resp.ErrScriptUnknown
+	}
+	switch c.Spec = spec; {
 	case err != nil:
 		return resp.ErrScriptArity
 	case !spec.Scriptable():
 		return resp.ErrScriptCommand
 	}
-	c.Spec = spec
 	if err := sc.permit(c, sc.observer); err != nil {
 		return err
 	}
@@ -148,19 +151,11 @@ func (sc *ScriptContext) permit(c *Call, o Observer) error {
 		return nil
 	}
 	denial, object := c.Spec.denies(u, c.Args, &sc.r.Meter)
-	if denial != acl.Permitted {
-		o.Denied(c, denial, object)
-	}
-	switch denial {
-	case acl.Permitted:
+	if denial == acl.Permitted {
 		return nil
-	case acl.DeniedKey, acl.DeniedAllKeys:
-		return resp.ErrScriptKey
-	case acl.DeniedChannel:
-		return resp.ErrScriptChannel
-	case acl.DeniedCommand:
 	}
-	return resp.ErrScriptUser
+	o.Denied(c, denial, object)
+	return resp.DeniedInScript(c.Spec.DenialError(c.User, denial, object))
 }
 
 // Permits reports whether the script's user may call a command and whether the command exists.

@@ -28,9 +28,9 @@ func TestScriptsHaveThePermissionsOfTheirUser(t *testing.T) {
 	for text, want := range map[string]string{
 		"return redis.call('set', 'a', '1')":          "OK",
 		"return redis.call('get', 'a')":               "1",
-		"return redis.pcall('get', 'b').err":          string(resp.ErrScriptKey),
-		"return redis.pcall('del', 'a').err":          string(resp.ErrScriptUser),
-		"return redis.pcall('mget', 'a', 'b').err":    string(resp.ErrScriptKey),
+		"return redis.pcall('get', 'b').err":          "ERR ACL failure in script: No permissions to access a key",
+		"return redis.pcall('del', 'a').err":          "ERR ACL failure in script: User u has no permissions to run the 'del' command",
+		"return redis.pcall('mget', 'a', 'b').err":    "ERR ACL failure in script: No permissions to access a key",
 		"return redis.acl_check_cmd('get', 'b')":      "",
 		"return redis.acl_check_cmd('get','a') and 1": "",
 	} {

@@ -8,6 +8,7 @@ package command
 import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/script"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -133,7 +134,7 @@ type Spec struct {
 	Syntax     string // the arguments after the name, as shown in the documentation
 	LexBounds  bool   // range bounds may be strings instead of numbers
 	PerNode    bool   // the reply depends on the node, so scripts cannot call it
-	Newer      bool   // not in Redis 7.0.15, so tests rely on the documented replies
+	Newer      bool   // not in Redis 7.0.15, so tests compare it with a newer server
 	Deprecated string // the Redis version that deprecated it, if any
 	ReplacedBy string // if deprecated, the replacement that Redis recommends
 	Sub        []*Spec
@@ -195,6 +196,9 @@ type Handler struct {
 	// Script runs a script, using sc to execute the script's commands. It is set instead of Read or
 	// Apply.
 	Script func(sc *ScriptContext, args [][]byte) resp.Value
+	// declared returns the flags of the script that a call names, or 0 if there is no such script.
+	// It is set for EVAL, EVALSHA and FCALL.
+	declared func(stored *store.Scripts, name []byte) script.Flags
 	// scriptSource is set if the first argument is the script's source code, not its name.
 	scriptSource bool
 	// Wait, if not nil, describes what a call should wait for if Apply or Read returns a null

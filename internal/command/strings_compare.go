@@ -144,8 +144,8 @@ func delExKeyFlags(args [][]byte) KeyFlags {
 	return KeyRM | KeyDelete
 }
 
-// deleteIf returns the implementation of DELEX or DELIFEQ, which differ in their error for comparing
-// a key that is not a string.
+// deleteIf returns the implementation of DELEX or DELIFEQ, which differ in their error for
+// comparing a key that is not a string.
 func deleteIf(errType error) func(tx *store.Tx, op deleteIfOp) resp.Value {
 	return func(tx *store.Tx, op deleteIfOp) resp.Value {
 		e := tx.Find(op.key)

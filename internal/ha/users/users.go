@@ -257,7 +257,8 @@ func (u *Manager) Permit(name, command string) error {
 	if spec == nil {
 		return forward.ErrUnsupported
 	}
-	return spec.Permit(u.Users().Find(name), nil)
+	denial, object := spec.Denies(u.Users().Find(name), nil)
+	return spec.DenialError(name, denial, object)
 }
 
 // File returns the implementation of ACL LOAD and ACL SAVE, or nil if aclfile is not set.

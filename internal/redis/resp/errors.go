@@ -29,6 +29,16 @@ func Err(err error) Value {
 	return Value{kind: KindError, str: []byte(text)}
 }
 
+// Counted marks an error that a script passes on from one of its commands, so that the error
+// statistics do not count it twice. The mark is not encoded.
+func (v Value) Counted() Value {
+	v.counted = true
+	return v
+}
+
+// IsCounted reports whether v was marked by Counted.
+func (v Value) IsCounted() bool { return v.counted }
+
 // Command errors. The texts match Redis exactly.
 const (
 	ErrSyntax            = Error("ERR syntax error")

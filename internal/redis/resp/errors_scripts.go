@@ -17,13 +17,11 @@ const (
 	ErrScriptNoCluster   = Error("ERR Can not run script on cluster, 'no-cluster' flag is set.")
 	ErrScriptNonLocalKey = Error("ERR Script attempted to access a non local key in a cluster node")
 	ErrScriptSlots       = Error("ERR Script attempted to access keys that do not hash to the same slot")
-	ErrScriptUser        = Error("ERR The user executing the script can't run this command or subcommand")
-	ErrScriptKey         = Error("ERR The user executing the script can't access at least one of the keys mentioned in the command arguments")
-	ErrScriptChannel     = Error("ERR The user executing the script can't publish to the channel mentioned in the command")
 	ErrScriptDepth       = Error("ERR reached lua stack limit")
 	ErrScriptFlush       = Error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 	ErrFunctionFlush     = Error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
 	ErrShebang           = Error("ERR Invalid script shebang")
+	ErrShebangQuotes     = Error("ERR Invalid engine in script shebang")
 	ErrLibraryMissing    = Error("ERR Missing library metadata")
 	ErrLibraryLine       = Error("ERR Invalid library metadata")
 	ErrLibraryTwice      = Error("ERR Invalid metadata value, name argument was given multiple times")
@@ -38,6 +36,15 @@ const (
 	ErrLibraryPayload    = Error("ERR given type is not a function")
 	ErrLibraryPattern    = Error("ERR library name argument was not given")
 )
+
+// DeniedInScript converts a NOPERM error to the error that a script receives. It returns other
+// errors unchanged.
+func DeniedInScript(err error) error {
+	if why, ok := strings.CutPrefix(err.Error(), "NOPERM "); ok {
+		return Error("ERR ACL failure in script: " + why)
+	}
+	return err
+}
 
 // Templates for errors about shebang lines, libraries and functions. Each includes a client
 // argument.

@@ -113,14 +113,14 @@ const (
 
 // Permission errors. The texts match Redis exactly.
 const (
-	ErrKeyDenied     = Error("NOPERM this user has no permissions to access one of the keys used as arguments")
-	ErrChannelDenied = Error("NOPERM this user has no permissions to access one of the channels used as arguments")
+	ErrKeyDenied     = Error("NOPERM No permissions to access a key")
+	ErrChannelDenied = Error("NOPERM No permissions to access a channel")
 )
 
 // CommandDenied returns the error for a command that the user may not run. name is the canonical
 // command name.
-func CommandDenied(name string) Error {
-	return Error("NOPERM this user has no permissions to run the '" + name + "' command")
+func CommandDenied(user, name string) Error {
+	return Error("NOPERM User " + user + " has no permissions to run the '" + name + "' command")
 }
 
 // OptionDenied returns the ACL error for an option that would let a command read arbitrary keys.

@@ -1,5 +1,13 @@
 package resp
 
+// SplitLine splits a line into words by the rules for inline commands. It returns false if the
+// quotes are unbalanced.
+func SplitLine(line string) (words []string, ok bool) {
+	b := []byte(line)
+	ok = splitInline(b, func(at, size int) { words = append(words, string(b[at:at+size])) })
+	return words, ok
+}
+
 // splitInline splits an inline command into arguments, decodes them in place, and calls emit with
 // the offset and size of each. It returns false if a quote is unclosed or a closing quote is
 // followed by anything but a space.

@@ -42,7 +42,8 @@ const (
 // Value is a reply. It is immutable, cheap to copy, and safe for concurrent use. A bulk string
 // aliases the bytes it was created from, so they must not be modified.
 type Value struct {
-	kind Kind
+	kind    Kind
+	counted bool // see Counted
 	// num holds the value of KindInt, KindBool (0 or 1) and KindDouble (as IEEE 754 bits). For
 	// other kinds it holds Memory() - len(str).
 	num   int64

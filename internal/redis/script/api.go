@@ -3,9 +3,12 @@ package script
 import (
 	"crypto/sha1" //nolint:gosec // Redis identifies scripts by SHA-1
 	"encoding/hex"
+	"math"
+	"strconv"
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/redis/lua"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // SHA1 returns the digest that identifies a script, as 40 lowercase hex digits.
@@ -111,7 +114,7 @@ func (r *runner) command(args []lua.Value) (reply lua.Value, failed bool) {
 		return r.toLua(v), false
 	}
 	reply = r.errorTable("-" + string(v.Bytes()))
-	reply.Table().SetField("ignore_error_stats_update", lua.Bool(true))
+	reply.Table().SetField(countedField, lua.Bool(true))
 	return reply, true
 }
 
@@ -125,7 +128,7 @@ func (r *runner) commandArgs(args []lua.Value) (argv [][]byte, errMsg string) {
 		switch v.Kind() {
 		case lua.KindNumber:
 			r.state.Spend(lua.FormatWork)
-			r.argBuf = lua.AppendNumber(r.argBuf, v.Number(), 17)
+			r.argBuf = appendArgument(r.argBuf, v.Number())
 		case lua.KindString:
 			r.state.Allocate(int64(len(v.Str())))
 			r.argBuf = append(r.argBuf, v.Str()...)
@@ -141,6 +144,18 @@ func (r *runner) commandArgs(args []lua.Value) (argv [][]byte, errMsg string) {
 		from = to
 	}
 	return r.args, ""
+}
+
+// appendArgument appends a numeric command argument as Redis 7.2 formats it: 0.1, where Redis 7.0
+// passes 0.10000000000000001.
+func appendArgument(dst []byte, n float64) []byte {
+	switch {
+	case math.IsNaN(n):
+		return lua.AppendNumber(dst, n, 1) // keeps the sign
+	case n == math.Trunc(n) && math.Abs(n) <= 1<<62:
+		return strconv.AppendInt(dst, int64(n), 10)
+	}
+	return resp.AppendDouble(dst, n)
 }
 
 // errorTable returns an error reply as a Lua table. A message that starts with "-" carries its own

@@ -63,13 +63,16 @@ func parseLibraryHeader(code string) (name, body string, err error) {
 	if end < 0 {
 		return "", "", resp.ErrLibraryLine
 	}
-	fields := strings.Fields(code[:end])
-	for _, word := range fields[1:] {
+	fields, ok := resp.SplitLine(code[:end])
+	if !ok {
+		return "", "", resp.ErrLibraryLine
+	}
+	for i, word := range fields[1:] {
 		const key = "name="
 		switch {
 		case len(word) < len(key) || !strings.EqualFold(word[:len(key)], key):
 			return "", "", resp.LibraryOption.With(word)
-		case name != "":
+		case i > 0:
 			return "", "", resp.ErrLibraryTwice
 		}
 		name = word[len(key):]

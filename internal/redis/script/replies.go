@@ -192,7 +192,7 @@ func (r *runner) toReply(v lua.Value, depth int) resp.Value {
 func (r *runner) tableReply(t *lua.Table, depth int) resp.Value {
 	r.state.Spend(aggregateWork)
 	if v := t.Field("err"); v.IsString() {
-		return resp.Err(resp.Error(r.oneLine(v.Str())))
+		return r.toError(v.Str(), t)
 	}
 	if v := t.Field("ok"); v.IsString() {
 		return resp.Simple(r.oneLine(v.Str()))
@@ -223,6 +223,18 @@ func (r *runner) tableReply(t *lua.Table, depth int) resp.Value {
 		list = append(list, r.toReply(v, depth+1))
 	}
 	return resp.Array(list...)
+}
+
+// countedField is set in the table for a command's error, which the host has already counted.
+const countedField = "ignore_error_stats_update"
+
+// toError returns an error reply. from is the table that held the text, or nil.
+func (r *runner) toError(text string, from *lua.Table) resp.Value {
+	reply := resp.Err(resp.Error(r.oneLine(text)))
+	if from != nil && from.Field(countedField).Truthy() {
+		return reply.Counted()
+	}
+	return reply
 }
 
 // entries converts t's keys to replies. If values is true, each key is followed by its value.

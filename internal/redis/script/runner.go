@@ -107,7 +107,7 @@ func (r *runner) uncaughtReply(err *lua.Error, name string) resp.Value {
 	if err.Line >= 0 {
 		text += " script: " + name + ", on " + err.Source + ":" + strconv.Itoa(err.Line) + "."
 	}
-	return resp.Err(resp.Error(r.oneLine(text)))
+	return r.toError(text, err.Value.Table())
 }
 
 // errorMessage returns the message of err, prefixed with an error code.

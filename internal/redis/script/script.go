@@ -72,6 +72,13 @@ func compile(name, text string) (*Script, error) {
 	return &Script{Flags: flags, name: name, chunk: chunk}, nil
 }
 
+// DeclaredFlags returns the flags of a script without compiling it, or 0 if its shebang line is
+// invalid.
+func DeclaredFlags(text string) Flags {
+	flags, _, _ := cutShebang(text)
+	return flags
+}
+
 // cutShebang parses the optional first line "#!lua flags=…". The returned code starts with the
 // newline that ends this line, so that line numbers are preserved.
 func cutShebang(text string) (flags Flags, code string, err error) {
@@ -82,7 +89,10 @@ func cutShebang(text string) (flags Flags, code string, err error) {
 	if end < 0 {
 		return 0, "", resp.ErrShebang
 	}
-	fields := strings.Fields(text[:end])
+	fields, ok := resp.SplitLine(text[:end])
+	if !ok {
+		return 0, "", resp.ErrShebangQuotes
+	}
 	if fields[0] != "#!lua" {
 		return 0, "", resp.ScriptEngine.With(fields[0])
 	}
@@ -90,6 +100,9 @@ func cutShebang(text string) (flags Flags, code string, err error) {
 		list, known := strings.CutPrefix(word, "flags=")
 		if !known {
 			return 0, "", resp.ScriptOption.With(word)
+		}
+		if list == "" {
+			continue
 		}
 		for name := range strings.SplitSeq(list, ",") {
 			flag := parseFlag(name)

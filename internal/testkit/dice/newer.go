@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// newerGroups holds the generators whose commands or replies Redis 7.0 lacks, with the versions that
-// introduced them (see testkit.Oracle). Redis 8 and Valkey run only the groups that they verify, so
-// each of their groups must also create and read its keys.
+// newerGroups holds the generators whose commands or replies Redis 7.0 lacks, with the versions
+// that introduced them (see testkit.Oracle). Redis 8 and Valkey run only the groups that they
+// verify, so each of their groups must also create and read its keys.
 var newerGroups = []struct {
 	since      string
 	generators []generator

@@ -1,5 +1,7 @@
 package reference
 
+const scriptable = "scripts may call it, as in Redis 7.2"
+
 // Data lists the ways in which the data port differs from redis-server 7.0.15. The list is
 // published in docs/reference/compatibility.md.
 var Data = Differences{
@@ -8,6 +10,14 @@ var Data = Differences{
 
 	"replicaof": {"flags": "allowed while a node is waiting for its cluster"},
 	"slaveof":   {"flags": "allowed while a node is waiting for its cluster"},
+
+	"blmove":     {"flags": scriptable},
+	"blpop":      {"flags": scriptable},
+	"brpop":      {"flags": scriptable},
+	"brpoplpush": {"flags": scriptable},
+	"bzpopmax":   {"flags": scriptable},
+	"bzpopmin":   {"flags": scriptable},
+	"wait":       {"flags": scriptable},
 
 	"zrank":    {"arity": "Redis 7.2 added WITHSCORE", "arguments": "Redis 7.2 added WITHSCORE"},
 	"zrevrank": {"arity": "Redis 7.2 added WITHSCORE", "arguments": "Redis 7.2 added WITHSCORE"},
