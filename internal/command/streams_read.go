@@ -127,16 +127,11 @@ func (op *xreadOp) parseOptions(args [][]byte, allowGroup bool) (streams [][]byt
 
 // parseBlock parses a timeout in milliseconds.
 func parseBlock(arg []byte) (time.Duration, error) {
-	switch ms, ok := decimal.Parse(arg); {
-	case !ok:
+	ms, ok := decimal.Parse(arg)
+	if !ok {
 		return 0, resp.ErrTimeout
-	case ms < 0:
-		return 0, resp.ErrTimeoutSign
-	case ms > math.MaxInt64-maxTimeout.Milliseconds(): // Redis adds the current time
-		return 0, resp.ErrTimeoutRange
-	default:
-		return time.Duration(min(ms, maxTimeout.Milliseconds())) * time.Millisecond, nil
 	}
+	return timeoutOf(ms)
 }
 
 func (op *xreadOp) parseStreams(args [][]byte) (err error) {

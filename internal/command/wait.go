@@ -1,6 +1,7 @@
 package command
 
 import (
+	"math"
 	"math/big"
 	"time"
 
@@ -30,18 +31,18 @@ type Wait struct {
 // The client's node decides whether a call may block; see Request.Wait. Calls in a transaction
 // never block.
 func Waits[T any](timeout int, parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value, wait func(args [][]byte, op T) Wait) Handler {
-	timeoutOf := func(args [][]byte) (time.Duration, error) { return parseTimeout(args[(timeout+len(args))%len(args)]) }
+	given := func(args [][]byte) (time.Duration, error) { return parseTimeout(args[(timeout+len(args))%len(args)]) }
 	h := Writes(func(args [][]byte) (T, error) {
 		op, err := parse(args)
 		if err == nil {
-			_, err = timeoutOf(args)
+			_, err = given(args)
 		}
 		return op, err
 	}, apply)
 	h.Wait = func(args [][]byte) Wait {
 		op, _ := parse(args) // Check has already validated args
 		w := wait(args, op)
-		w.Timeout, _ = timeoutOf(args)
+		w.Timeout, _ = given(args)
 		return w
 	}
 	return h
@@ -51,18 +52,26 @@ func Waits[T any](timeout int, parse func(args [][]byte) (T, error), apply func(
 const maxTimeout = 100 * 365 * 24 * time.Hour
 
 // parseTimeout parses a timeout in fractional seconds. As in Redis, the timeout is rounded up to
-// whole milliseconds, and a value that overflows 64 bits counts as negative.
+// whole milliseconds.
 func parseTimeout(arg []byte) (time.Duration, error) {
 	seconds, ok := parseFloat(arg)
 	if !ok {
 		return 0, resp.ErrTimeoutFloat
 	}
 	ms, accuracy := seconds.Mul(seconds, big.NewFloat(1000)).Int64()
-	if accuracy == big.Below {
+	if accuracy == big.Below && ms < math.MaxInt64 {
 		ms++
 	}
-	if ms < 0 {
+	return timeoutOf(ms)
+}
+
+// timeoutOf validates a timeout in milliseconds.
+func timeoutOf(ms int64) (time.Duration, error) {
+	switch {
+	case ms < 0:
 		return 0, resp.ErrTimeoutSign
+	case ms > math.MaxInt64-maxTimeout.Milliseconds(): // Redis adds the current time
+		return 0, resp.ErrTimeoutRange
 	}
 	return time.Duration(min(ms, maxTimeout.Milliseconds())) * time.Millisecond, nil
 }

@@ -22,7 +22,8 @@ import (
 // reasons explains why some Redis commands are not supported. The first field lists command names,
 // or group names prefixed with @.
 var reasons = []struct{ which, why string }{
-	{"@stream", "Streams are not supported. Use lists as queues. BullMQ needs streams, so it does not work yet."},
+	{"xackdel xdelex", "Added in Redis 8.2. Use XACK and XDEL in a transaction instead."},
+	{"xcfgset xidmprecord xnack", "Added in Redis 8.6 and 8.8 for idempotent producers and negative acknowledgments, which are not supported."},
 	{"@cluster restore-asking trimslots", "There is only one shard, and its membership is managed by Raft."},
 	{"@json @search @time-series @bloom @cuckoo @count-min-sketch @top-k @t-digest", "Redis 8 provides these through modules, which are not supported."},
 	{"@array @vector-set", "These Redis 8 types are not needed for sessions."},
@@ -103,6 +104,7 @@ invalid arguments. Newer behavior is compared with Redis 7.2, Redis 8 or Valkey 
 `)
 	writeCommands(t, &b)
 	writeReplies(t, &b)
+	b.WriteString(streamDifferences)
 	writeDescriptions(&b)
 	writeLibraries(t, &b)
 	testkit.CheckDocument(t, "reference/compatibility.md", b.String(), *rewrite)
@@ -198,6 +200,31 @@ that it is missing. CONFIG SET cannot change ports or addresses. The only other 
 	writeGrouped(b, commands)
 }
 
+const streamDifferences = `
+## Streams
+
+Streams behave as in Redis 7.2. [Consistency guarantees](../consistency.md#streams) describes what
+happens to consumer groups in a failover. Redis leaves these results unspecified:
+
+- **Approximate trimming** (` + "`~`" + `) is deterministic. It never removes more than exact trimming would, or
+  more than LIMIT, which defaults to 10,000. Within that limit, it leaves fewer than 100 excess
+  entries, with at most 4 KiB of fields. The directives stream-node-max-entries and
+  stream-node-max-bytes do not change these numbers.
+- **XINFO STREAM** derives radix-tree-keys and radix-tree-nodes from the number of entries.
+
+These are the differences:
+
+- Generated IDs, delivery times and idle times come from [cluster time](../consistency.md).
+- XREADGROUP and XAUTOCLAIM return fewer entries than requested if delivering all of them would
+  delay other commands for too long. One call returns at most about 15,000 small entries. Repeat the
+  call to get the rest.
+- A blocked XREAD reads the stream again after it has changed, so it may return several new entries
+  at once, and does not return an entry that was removed in the meantime. A blocked XREADGROUP is
+  served before any later command, as in Redis.
+- Changing a consumer group, as XREADGROUP and XACK do, aborts transactions that WATCH the stream.
+- NOGROUP errors abbreviate key names that are longer than 8 bytes.
+`
+
 // writeDescriptions lists the differences between Holdfast's COMMAND output and redis-server's.
 func writeDescriptions(b *bytes.Buffer) {
 	b.WriteString(`
@@ -268,7 +295,7 @@ the same replies as from redis-server:
 
 These libraries are also tested on such a cluster while the master is killed. No lock is held twice,
 no rate limit is exceeded, and every job runs. A worker may lose or repeat a job only if its library
-documents that. BullMQ needs streams, so it does not work yet.
+documents that.
 
 | kind | library | version | connects through | tested by |
 | --- | --- | --- | --- | --- |
