@@ -206,8 +206,8 @@ const streamDifferences = `
 Streams behave as in Redis 7.2. [Consistency guarantees](../consistency.md#streams) describes what
 happens to consumer groups in a failover. Redis leaves these results unspecified:
 
-- **Approximate trimming** (` + "`~`" + `) is deterministic. It never removes more than exact trimming would, or
-  more than LIMIT, which defaults to 10,000. Within that limit, it leaves fewer than 100 excess
+- **Approximate trimming** (` + "`~`" + `) is deterministic. It never removes more than exact trimming would,
+  or more than LIMIT, which defaults to 10,000. Within that limit, it leaves fewer than 100 excess
   entries, with at most 4 KiB of fields. The directives stream-node-max-entries and
   stream-node-max-bytes do not change these numbers.
 - **XINFO STREAM** derives radix-tree-keys and radix-tree-nodes from the number of entries.

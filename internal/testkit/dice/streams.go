@@ -31,7 +31,9 @@ var streamGenerators = []generator{
 		}
 		return with([]string{"XSETID", d.stream(), id}, strings.Fields(options)...)
 	},
-	func(d Dice) []string { return with(with([]string{"XREAD"}, d.readOptions()...), d.streamsAfter("$")...) },
+	func(d Dice) []string {
+		return with(with([]string{"XREAD"}, d.readOptions()...), d.streamsAfter("$")...)
+	},
 	func(d Dice) []string {
 		options := d.pick("MKSTREAM", "MKSTREAM", "", "MKSTREAM ENTRIESREAD "+d.counter(), "FOO")
 		return with([]string{"XGROUP", "CREATE", d.stream(), d.group(), d.pick("0", "0", "$", d.streamID())}, strings.Fields(options)...)

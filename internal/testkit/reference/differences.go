@@ -1,6 +1,10 @@
 package reference
 
-const scriptable = "scripts may call it, as in Redis 7.2"
+const (
+	scriptable = "scripts may call it, as in Redis 7.2"
+	renamed    = "the names are those of Redis 7.2"
+	ungrouped  = "related arguments are not grouped in a block"
+)
 
 // Data lists the ways in which the data port differs from redis-server 7.0.15. The list is
 // published in docs/reference/compatibility.md.
@@ -21,6 +25,20 @@ var Data = Differences{
 
 	"zrank":    {"arity": "Redis 7.2 added WITHSCORE", "arguments": "Redis 7.2 added WITHSCORE"},
 	"zrevrank": {"arity": "Redis 7.2 added WITHSCORE", "arguments": "Redis 7.2 added WITHSCORE"},
+
+	"xclaim":                {"arguments": renamed},
+	"xgroup|create":         {"arguments": renamed},
+	"xgroup|createconsumer": {"arguments": renamed},
+	"xgroup|delconsumer":    {"arguments": renamed},
+	"xgroup|destroy":        {"arguments": renamed},
+	"xgroup|setid":          {"arguments": renamed},
+	"xinfo|consumers":       {"arguments": renamed},
+	"xsetid":                {"arguments": renamed},
+	"xautoclaim":            {"arguments": "min-idle-time is documented as an integer, as in XPENDING"},
+	"xinfo|stream":          {"arguments": "COUNT is documented as an option of FULL, as in Redis 7.2"},
+	"xread":                 {"arguments": ungrouped},
+	"xreadgroup":            {"arguments": ungrouped, "key specifications": "the keys are flagged RW, because their groups change"},
+	"xtrim":                 {"arguments": ungrouped},
 
 	"bitfield":                {"arguments": "the value is documented as a string, as in other commands"},
 	"bitfield_ro":             {"arguments": "Redis also marks the GET token as repeatable"},
