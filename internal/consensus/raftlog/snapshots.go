@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,11 +14,13 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/security/seal"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
@@ -67,6 +70,9 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //n
 	if s.dir == "" {
 		return s.SnapshotStore.Create(version, index, term, c, configIndex, trans)
 	}
+	// Raft names a snapshot after its index and the current millisecond. Without this delay, a
+	// repeated SAVE on a fast disk could get the name of the previous snapshot.
+	clock.Sleep(context.Background(), time.Millisecond)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sink, err := s.SnapshotStore.Create(version, index, term, c, configIndex, trans)

@@ -51,7 +51,7 @@ func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 				must(t, os.MkdirAll(filepath.Dir(path), 0o700))
 				must(t, os.WriteFile(path, nil, 0o600))
 			}
-			index++ // otherwise IDs differ only by their millisecond timestamp
+			index++
 			written := begin(index)
 			must(t, end())
 			for _, name := range left {
@@ -110,5 +110,22 @@ func TestOpenSnapshotSurvivesPruning(t *testing.T) {
 	must(t, errors.Join(s.remove(list[1:]), s.remove(list[1:])))
 	if list, err := os.ReadDir(s.dir); err != nil || len(list) != 1 {
 		t.Errorf("directory entries: %v, %v", list, err)
+	}
+}
+
+// Snapshots of the same index have different names, however quickly they follow each other.
+func TestSnapshotNamesAreUnique(t *testing.T) {
+	s, err := OpenSnapshots(t.TempDir(), nil, hclog.NewNullLogger())
+	must(t, err)
+	_, trans := raft.NewInmemTransport("")
+	seen := map[string]bool{}
+	for range 20 {
+		sink, err := s.Create(1, 1, 1, raft.Configuration{}, 1, trans)
+		must(t, err)
+		if seen[sink.ID()] {
+			t.Fatalf("two snapshots are named %s", sink.ID())
+		}
+		seen[sink.ID()] = true
+		must(t, sink.Cancel())
 	}
 }
