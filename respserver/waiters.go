@@ -13,8 +13,9 @@ import (
 )
 
 // Waiters tracks blocking commands, such as BLPOP, sent by this node's clients. The log determines
-// how each command completes, and the local state machine reports the result to Waiters. It is safe
-// for concurrent use.
+// how each write completes, and the local state machine reports the result to Waiters. For blocking
+// reads to be woken, Waiters must also be one of the state machine's watchers. It is safe for
+// concurrent use.
 type Waiters struct {
 	cfg     WaitersConfig
 	reading atomic.Bool // mu.reads is not empty
@@ -24,7 +25,7 @@ type Waiters struct {
 		last uint64 // most recently assigned Seq
 		open map[store.WaitID]*waiter
 		// reads holds the blocked reads, which have no ID.
-		reads map[databaseKey]map[*waiter]struct{}
+		reads map[databaseKey]waiterSet
 	}
 }
 
@@ -42,7 +43,7 @@ type WaitersConfig struct {
 // NewWaiters returns an empty set of waiters.
 func NewWaiters(cfg WaitersConfig) *Waiters {
 	w := &Waiters{cfg: cfg}
-	w.mu.open, w.mu.reads = map[store.WaitID]*waiter{}, map[databaseKey]map[*waiter]struct{}{}
+	w.mu.open = map[store.WaitID]*waiter{}
 	return w
 }
 

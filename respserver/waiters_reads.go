@@ -1,6 +1,8 @@
 package respserver
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -24,69 +26,59 @@ type databaseKey struct {
 	key string
 }
 
+type waiterSet map[*waiter]struct{}
+
 // Watching reports whether any reads are blocked. It costs a single atomic load.
 func (w *Waiters) Watching() bool { return w.reading.Load() }
 
-// Changed wakes the reads that are blocked on the keys in events.
+// Changed wakes the reads that are blocked on the keys in events. It stops watching those keys, so
+// that a burst of changes wakes each read only once.
 func (w *Waiters) Changed(_ int64, events []store.Event) {
-	var woken []*waiter
+	var woken []waiterSet
 	w.mu.Lock()
 	for i := range events {
-		if e := &events[i]; e.Class == store.ClassFlushed {
-			woken = w.takeAllReads(woken)
-		} else {
-			woken = w.takeReads(woken, databaseKey{e.DB, e.Key})
-		}
-	}
-	w.mu.Unlock()
-	for _, x := range woken {
-		x.complete(waitResult{})
-	}
-}
-
-// takeReads unregisters the reads that are blocked on a key and appends them to dst. The caller
-// must hold w.mu.
-func (w *Waiters) takeReads(dst []*waiter, key databaseKey) []*waiter {
-	for x := range w.mu.reads[key] {
-		w.unwatchLocked(x)
-		dst = append(dst, x)
-	}
-	return dst
-}
-
-func (w *Waiters) takeAllReads(dst []*waiter) []*waiter {
-	for key := range w.mu.reads {
-		dst = w.takeReads(dst, key)
-	}
-	return dst
-}
-
-// watch returns a waiter that completes when one of the keys of a read changes.
-func (w *Waiters) watch(read *blockedRead, wake func()) *waiter {
-	x := &waiter{read: read, result: make(chan waitResult, 1), wake: wake}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, key := range read.keys {
-		if w.mu.reads[key] == nil {
-			w.mu.reads[key] = map[*waiter]struct{}{}
-		}
-		w.mu.reads[key][x] = struct{}{}
-	}
-	w.reading.Store(true)
-	return x
-}
-
-func (w *Waiters) unwatch(x *waiter) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.unwatchLocked(x)
-}
-
-func (w *Waiters) unwatchLocked(x *waiter) {
-	for _, key := range x.read.keys {
-		if delete(w.mu.reads[key], x); len(w.mu.reads[key]) == 0 {
+		key := databaseKey{events[i].DB, events[i].Key}
+		if events[i].Class == store.ClassFlushed {
+			woken = slices.AppendSeq(woken, maps.Values(w.mu.reads))
+			w.mu.reads = nil
+		} else if set := w.mu.reads[key]; set != nil {
+			woken = append(woken, set)
 			delete(w.mu.reads, key)
 		}
+	}
+	w.reading.Store(len(w.mu.reads) > 0)
+	w.mu.Unlock()
+	for _, set := range woken {
+		for x := range set {
+			select {
+			case x.result <- waitResult{}:
+				x.wake()
+			default: // another key has already woken the read
+			}
+		}
+	}
+}
+
+// watch makes x receive a result when key next changes. A read may have many keys, so the lock is
+// taken for one key at a time.
+func (w *Waiters) watch(x *waiter, key databaseKey) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.mu.reads == nil {
+		w.mu.reads = map[databaseKey]waiterSet{}
+	}
+	if w.mu.reads[key] == nil {
+		w.mu.reads[key] = waiterSet{}
+	}
+	w.mu.reads[key][x] = struct{}{}
+	w.reading.Store(true)
+}
+
+func (w *Waiters) unwatch(x *waiter, key databaseKey) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if delete(w.mu.reads[key], x); len(w.mu.reads[key]) == 0 {
+		delete(w.mu.reads, key)
 	}
 	w.reading.Store(len(w.mu.reads) > 0)
 }
@@ -122,7 +114,10 @@ func (c *client) runBlockedRead(s *step) {
 	// If a key changes just before a timeout or CLIENT UNBLOCK, the read gets one more attempt.
 	for changed := true; changed && !why.closes(); {
 		// Watch first, so that a change between the read and the sleep is not missed.
-		x := c.srv.cfg.Waiters.watch(s.read, c.lc.interruptSleep)
+		x := &waiter{read: s.read, result: make(chan waitResult, 1), wake: c.lc.interruptSleep}
+		for _, key := range s.read.keys {
+			c.srv.cfg.Waiters.watch(x, key)
+		}
 		if c.beginReads() {
 			c.readNextChunk()
 		}
@@ -130,7 +125,9 @@ func (c *client) runBlockedRead(s *step) {
 			why = c.awaitChange(x, until)
 			changed = why == wakeNone || len(x.result) > 0
 		}
-		c.srv.cfg.Waiters.unwatch(x)
+		for _, key := range s.read.keys {
+			c.srv.cfg.Waiters.unwatch(x, key)
+		}
 	}
 	switch {
 	case why.closes():
