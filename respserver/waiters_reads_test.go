@@ -57,7 +57,7 @@ func TestBlockedConsumerLosesItsGroup(t *testing.T) {
 	}
 }
 
-// Redis 7.2 executes a woken command again, so its errors and its replies for several streams differ
+// Redis 7.2 executes a woken command again, so its errors and replies for several streams differ
 // from those of 7.0.
 func TestBlockedStreamReadsMatchNewerServers(t *testing.T) {
 	addToBoth := []string{"MULTI", "XADD k 1 f v", "XADD j 1 f v", "EXEC"}

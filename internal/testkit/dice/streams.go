@@ -142,7 +142,7 @@ func (d Dice) group() string { return d.pick("g", "g", "g", "G2", "") }
 
 func (d Dice) consumer() string { return d.pick("alice", "alice", "bob", "al") }
 
-// counter returns a small number, which is occasionally invalid. Redis lets large counters overflow.
+// counter returns a small or invalid number. Redis lets large counters overflow.
 func (d Dice) counter() string { return d.pick("0", "1", "2", "3", "9", "50", "-1", "-2", "x") }
 
 // maxSeq exceeds the sequence number of any random ID.
