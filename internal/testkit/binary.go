@@ -127,7 +127,11 @@ func build(tb testing.TB, s source, name string) string {
 	building.Lock()
 	defer building.Unlock()
 	unfinished := fmt.Sprintf("%s.%d", path, os.Getpid())
-	cmd := exec.CommandContext(context.Background(), "go", "build", "-tags", s.tags, "-o", unfinished, ".") //nolint:gosec // tags come from tests
+	pgo := "-pgo=auto"
+	if s.tags != "" { // never released, so not worth compiling with the profile
+		pgo = "-pgo=off"
+	}
+	cmd := exec.CommandContext(context.Background(), "go", "build", pgo, "-tags", s.tags, "-o", unfinished, ".") //nolint:gosec // tags come from tests
 	// The directory may belong to a separate module.
 	cmd.Dir = filepath.Join(s.root, s.dir)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
