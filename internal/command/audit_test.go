@@ -91,7 +91,7 @@ func newAudit(t *testing.T) *audit {
 	a.load(t)
 	huge := a.generator.HugeString()
 	var payloads []string
-	for _, key := range []string{"string:small", "string:huge", "list:many", "hash:many", "set:many", "sorted-set:many"} {
+	for _, key := range []string{"string:small", "string:huge", "list:many", "hash:many", "set:many", "sorted-set:many", "stream:many"} {
 		payloads = append(payloads, string(a.do(t, "DUMP", key).Bytes()))
 	}
 	a.generator.Values = map[string][]string{

@@ -21,8 +21,8 @@ func dumpSpecs() []*Spec {
 		{
 			Name: "restore", Arity: -4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0",
 			Complexity: "O(N) in the size of the value",
-			Summary:    "Creates a key from a DUMP payload produced by Holdfast or Redis.",
-			Syntax:     "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+			Summary:    "Creates a key from a DUMP payload produced by Holdfast or Redis. APPEND, which Redis lacks, adds a stream to an existing one.",
+			Syntax:     "key ttl serialized-value [REPLACE | APPEND] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
 			Do:         restoreHandler(),
 		},
 	}
@@ -39,14 +39,37 @@ func dump(r *store.Reader, key []byte) resp.Value {
 		return resp.Null
 	}
 	v := e.Value()
-	if r.Spend(e.Size() + readWork*int64(v.Len())); r.Left() < 0 {
+	if r.Spend(e.Size() + readWork*int64(v.Len())); v.Type() == store.TypeStream {
+		chargeStreamDump(r, r.Stream(e))
+	}
+	if r.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
 	return resp.Bulk(DumpPayload(v, int(e.Size())))
 }
 
+// chargeStreamDump charges for what the size of a stream does not reflect: the field names that its
+// entries share, and the searches for the records of each group and consumer.
+func chargeStreamDump(r *store.Reader, s collection.Stream) {
+	const byteWork = 6 // the payload outgrows its buffer
+	for e := range s.From(0) {
+		if r.Spend(byteWork*int64(e.Size()) + 2*readWork*int64(1+e.Len())); r.Left() < 0 {
+			return
+		}
+	}
+	for g := range s.Groups() {
+		if r.Spend(searchWork * int64(8+3*s.ConsumerCount(g.Name))); r.Left() < 0 {
+			return
+		}
+	}
+}
+
 // DumpPayload serializes a value as DUMP does. sizeHint is the value's approximate size in bytes.
 func DumpPayload(v store.Value, sizeHint int) []byte {
+	if v.Type() == store.TypeStream {
+		s := collection.StreamOf(v.Body(), 0)
+		return rdb.StreamPayload(&s, sizeHint)
+	}
 	var hash collection.Hash
 	if v.Type() == store.TypeHash {
 		hash = collection.HashOf(v.Body(), 0)
@@ -72,7 +95,7 @@ func DumpPayload(v store.Value, sizeHint int) []byte {
 		for m := range set.From(0) {
 			w.Add(&rdb.Element{Name: m.Name, Score: m.Score})
 		}
-	case store.TypeString, store.TypeNone:
+	default:
 		w.Add(&rdb.Element{Name: v.Bytes()})
 	}
 	return w.Payload()
@@ -82,6 +105,7 @@ type restoreOp struct {
 	key, payload []byte
 	expiry       expiry
 	replace      bool
+	append       bool  // add the payload to a stream, which lets an import send a large stream in parts
 	idle         int64 // seconds since the last access
 	frequency    int64 // LFU counter, as shown by OBJECT FREQ
 }
@@ -101,8 +125,10 @@ func parseRestore(args [][]byte) (op restoreOp, err error) {
 	accessOption := "" // IDLETIME and FREQ are mutually exclusive
 	for i := 4; i < len(args); i++ {
 		switch hasValue := i+1 < len(args); {
-		case is(args[i], "replace"):
+		case is(args[i], "replace") && !op.append:
 			op.replace = true
+		case is(args[i], "append") && !op.replace:
+			op.append = true
 		case is(args[i], "absttl"):
 			u = unixMillis
 		case is(args[i], "idletime") && hasValue && accessOption != "freq":
@@ -139,10 +165,16 @@ func restore(tx *store.Tx, op restoreOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	if tx.Find(op.key) != nil && !op.replace {
+	old := tx.Find(op.key)
+	switch {
+	case old == nil || op.replace:
+		old = nil
+	case !op.append:
 		return resp.Err(resp.ErrBusyKey)
+	case old.Type() != store.TypeStream:
+		return resp.Err(resp.ErrWrongType)
 	}
-	v, err := decodePayload(tx, op.payload)
+	v, err := decodePayload(tx, &op, old)
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -162,12 +194,17 @@ func restore(tx *store.Tx, op restoreOp) resp.Value {
 }
 
 // decodePayload returns the value in a DUMP payload. A hash whose fields have all expired decodes
-// as an empty hash. Compressed data may expand to at most proto-max-bulk-len bytes.
-func decodePayload(tx *store.Tx, payload []byte) (store.Value, error) {
+// as an empty hash. Compressed data may expand to at most proto-max-bulk-len bytes. If old is
+// not nil, the result is its stream with the payload appended.
+func decodePayload(tx *store.Tx, op *restoreOp, old *store.Entry) (store.Value, error) {
 	limit := min(tx.Left(), tx.System().Settings.MaxBulkBytes)
-	r, err := rdb.NewReader(payload, limit)
-	if err != nil {
+	r, err := rdb.NewReader(op.payload, limit)
+	if err != nil || op.append && r.Kind() != rdb.StreamKind {
 		return store.Value{}, resp.ErrPayloadData
+	}
+	defer func() { tx.Spend(limit - r.Budget()) }() // charge for decompression even if decoding fails
+	if r.Kind() == rdb.StreamKind {
+		return loadStream(tx, r, tx.Stream(old))
 	}
 	var loadErr error
 	v, unique := loadValue(tx, r.Kind(), func(yield func(*rdb.Element) bool) {
@@ -187,7 +224,6 @@ func decodePayload(tx *store.Tx, payload []byte) (store.Value, error) {
 			}
 		}
 	})
-	tx.Spend(limit - r.Budget()) // charge for decompression even if decoding failed
 	switch {
 	case loadErr != nil:
 		return store.Value{}, loadErr
@@ -197,6 +233,27 @@ func decodePayload(tx *store.Tx, payload []byte) (store.Value, error) {
 		return store.Value{}, resp.ErrPayloadData
 	}
 	return v, nil
+}
+
+// loadStream returns s with the stream in a payload added to it.
+func loadStream(tx *store.Tx, r *rdb.Reader, s collection.Stream) (store.Value, error) {
+	err := r.LoadStream(&s, max(alwaysFits, tx.System().Settings.MaxEntryBytes), func(work int64) error {
+		if tx.Spend(work); tx.Left() < 0 {
+			return resp.ErrWork
+		}
+		return nil
+	})
+	switch what := rdb.AsUnsupported(err); {
+	case err == nil:
+		return store.CollectionValue(store.TypeStream, s.Body()), nil
+	case what != "":
+		err = resp.ErrPayloadData + resp.Error(": cannot restore a "+what)
+	case errors.Is(err, rdb.ErrTooLarge):
+		err = resp.ErrTooBig
+	case errors.Is(err, rdb.ErrFormat):
+		err = resp.ErrPayloadData
+	}
+	return store.Value{}, err
 }
 
 // loadWork is the cost of loading one element into a new collection, by kind.
@@ -230,7 +287,7 @@ func loadValue(tx *store.Tx, kind rdb.Kind, elements iter.Seq[*rdb.Element]) (v 
 			hash.Expire(tx.Now())
 		}
 		return store.CollectionValue(store.TypeHash, hash.Body()), unique
-	case rdb.String:
+	case rdb.String, rdb.StreamKind:
 	}
 	for text := range names {
 		v = store.StringValue(clone(text))

@@ -7,10 +7,13 @@ import (
 	"hash/crc64"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/dice"
+	"github.com/holdfast/holdfast/internal/testkit/differential"
 )
 
 // Values of all types, sizes and Redis encodings survive DUMP and RESTORE in both directions
@@ -46,6 +49,73 @@ func TestDumpRoundTripsThroughRedis(t *testing.T) {
 					t.Fatalf("%s of %d elements, settings %q: the digests differ: %q", args[0], size, settings, digests)
 				}
 			}
+		}
+	}
+}
+
+// Streams survive DUMP and RESTORE in both directions, including empty ones and pending entries
+// whose entries were deleted.
+func TestStreamDumpsRoundTripThroughRedis(t *testing.T) { exchangeStreams(t, startOracle(t)) }
+
+func TestStreamDumpsRoundTripThroughNewerServers(t *testing.T) {
+	for _, o := range []testkit.Oracle{testkit.Redis72, testkit.Redis8} { // RESTORE rejects Valkey 9's version
+		t.Run(o.String(), func(t *testing.T) { exchangeStreams(t, o.Start(t)) })
+	}
+}
+
+func exchangeStreams(t *testing.T, server *testkit.Redis) {
+	t.Helper()
+	client, mem := testkit.MustDial(t, server.Addr()), newMemory(t, 2)
+	client.MustDo(t, "CONFIG", "SET", "sanitize-dump-payload", "yes")
+	seed := rand.Uint64()
+	d := dice.New(seed)
+	commands := [][]string{{"XGROUP", "CREATE", "empty", "g", "0", "MKSTREAM"}, randomArgs(d.Rand, 70_000, "XADD", "wide", "1-1")}
+	for ms := uint64(1); len(commands) < 500; ms += 1 + d.Uint64()>>(10+d.IntN(54)) {
+		id, value := fmt.Sprint(ms, "-", d.Uint64()>>d.IntN(64)), strings.Repeat("v", d.IntN(1<<d.IntN(14)))
+		commands = append(commands, randomArgs(d.Rand, 2*d.IntN(2), "XADD", "long", id, "f", value))
+	}
+	for round := range 10 {
+		if _, err := client.Pipeline(append(commands, d.StreamCommands(300)...)...); err != nil {
+			t.Fatal(err)
+		}
+		for _, key := range client.MustDo(t, "SCAN", "0", "COUNT", "1000", "TYPE", "stream").Elems[1].Strings() {
+			ask(t, mem, "RESTORE", key, "0", string(client.MustDo(t, "DUMP", key).Text), "REPLACE")
+			client.MustDo(t, "RESTORE", "back", "0", string(ask(t, mem, "DUMP", key).Text), "REPLACE")
+			describe := func(info testkit.Reply) string {
+				return fmt.Sprint(differential.DescribeStream(info, differential.Copied))
+			}
+			want := describe(client.MustDo(t, differential.StreamQuery(key)...))
+			here, back := describe(ask(t, mem, differential.StreamQuery(key)...)), describe(client.MustDo(t, differential.StreamQuery("back")...))
+			if here != want || back != want {
+				t.Fatalf("seed %d, round %d: %s is\n%.2000s\nand back in Redis\n%.2000s\nwant\n%.2000s", seed, round, key, here, back, want)
+			}
+			if client.MustDo(t, "XREVRANGE", "back", "+", "-").String() != client.MustDo(t, "XREVRANGE", key, "+", "-").String() {
+				t.Fatalf("seed %d, round %d: %s differs when read backward", seed, round, key)
+			}
+		}
+		commands = [][]string{{"FLUSHALL"}}
+	}
+}
+
+// RESTORE APPEND adds to a stream, and changes nothing if it fails.
+func TestRestoreAppendsToStreams(t *testing.T) {
+	m := newMemory(t, 2)
+	for _, line := range []string{"XADD a 1-1 f v", "XADD b 2-1 f v", "XADD b 3-1 f v", "XGROUP CREATE b g 0", "SET text v"} {
+		ask(t, m, strings.Fields(line)...)
+	}
+	stream, text := string(ask(t, m, "DUMP", "b").Text), string(ask(t, m, "DUMP", "text").Text)
+	for _, c := range []struct{ key, payload, option, want string }{
+		{"a", stream, "ABSTTL", "+OK"},
+		{"a", stream, "ABSTTL", "-" + string(resp.ErrPayloadData)}, // the IDs do not follow the last one
+		{"a", text, "ABSTTL", "-" + string(resp.ErrPayloadData)},
+		{"a", stream, "REPLACE", "-" + string(resp.ErrSyntax)},
+		{"text", stream, "ABSTTL", "-" + string(resp.ErrWrongType)},
+	} {
+		if got := ask(t, m, "RESTORE", c.key, "0", c.payload, "APPEND", c.option).String(); got != c.want {
+			t.Errorf("%q: got %s, want %s", c, got, c.want)
+		}
+		if info := ask(t, m, "XINFO", "STREAM", "a").Map(); info["length"].Int() != 3 || info["groups"].Int() != 1 {
+			t.Errorf("%q: the stream is %v", c, info)
 		}
 	}
 }

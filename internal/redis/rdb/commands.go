@@ -23,8 +23,8 @@ func (r *Record) Kind() Kind {
 // elements.
 //
 // maxSize is the size of the largest element that the server accepts. Commands returns ErrTooLarge
-// for a larger element, ErrFormat for a corrupt value, or the callback's error. The callback may
-// retain its arguments.
+// for a larger element, ErrFormat for a corrupt value, an UnsupportedError, or the callback's
+// error. The callback may retain its arguments. The second argument of each command is the key.
 func (r *Record) Commands(maxSize int64, do func(args [][]byte) error) error {
 	if r.Library != nil {
 		return do([][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), r.Library})
@@ -32,6 +32,9 @@ func (r *Record) Commands(maxSize int64, do func(args [][]byte) error) error {
 	in, err := NewReader(r.Payload, maxSize)
 	if err != nil {
 		return err
+	}
+	if in.Kind() == StreamKind {
+		return r.streamCommands(in, maxSize, do)
 	}
 	c := commands{record: r, kind: in.Kind(), do: do, started: r.Continued}
 	for e := range in.Elements() {
@@ -49,8 +52,8 @@ func (r *Record) Commands(maxSize int64, do func(args [][]byte) error) error {
 	return c.finish()
 }
 
-func (r *Record) restore(payload []byte) [][]byte {
-	args := [][]byte{[]byte("RESTORE"), r.Key, formatInt(r.ExpireTime), payload, []byte("REPLACE"), []byte("ABSTTL")}
+func (r *Record) restore(payload []byte, mode string) [][]byte {
+	args := [][]byte{[]byte("RESTORE"), r.Key, formatInt(r.ExpireTime), payload, []byte(mode), []byte("ABSTTL")}
 	switch {
 	case r.Idle > 0:
 		args = append(args, []byte("IDLETIME"), formatInt(r.Idle))
@@ -84,7 +87,7 @@ func (c *commands) add(e *Element) error {
 
 func (c *commands) finish() error {
 	if !c.started {
-		return c.do(c.record.restore(c.record.Payload))
+		return c.do(c.record.restore(c.record.Payload, "REPLACE"))
 	}
 	if err := c.flush(); err != nil {
 		return err
@@ -102,7 +105,7 @@ func (c *commands) flush() error {
 	c.elements, c.size = nil, 0
 	if !c.started {
 		c.started = true
-		return c.do(c.record.restore(encodePayload(c.kind, elements)))
+		return c.do(c.record.restore(encodePayload(c.kind, elements), "REPLACE"))
 	}
 	args := make([][]byte, 0, 2+2*len(elements))
 	args = append(args, addCommands[c.kind], c.record.Key)

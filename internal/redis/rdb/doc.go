@@ -1,10 +1,10 @@
 // Package rdb reads and writes RDB files and the payloads of DUMP and RESTORE. A payload consists
 // of a type code, the value in RDB encoding, the format version and a checksum. The package
-// supports function libraries and all value types except streams.
+// supports function libraries and the value types that Holdfast has.
 //
-// It writes RDB version 9 with plain encodings, which Redis 5 and later can read. Only a hash with
-// field TTLs needs version 12, and therefore Redis 7.4. The package reads the output of Redis 2.6
-// and later.
+// It writes RDB version 9 with plain encodings, which Redis 5 and later can read. A stream needs
+// version 10 and therefore Redis 7.0, and a hash with field TTLs needs version 12 and Redis 7.4.
+// The package reads the output of Redis 2.6 and later.
 package rdb
 
 import (
@@ -23,6 +23,7 @@ const (
 	Set
 	SortedSet
 	Hash
+	StreamKind // not to be confused with Stream, which reads a file
 )
 
 // Element is an element of a collection, or an entire string value.
@@ -45,9 +46,10 @@ var (
 
 // RDB format versions.
 const (
-	plainVersion     = 9
-	librariesVersion = 10 // adds function libraries
-	fieldTTLVersion  = 12 // adds hash field TTLs
+	plainVersion      = 9
+	librariesVersion  = 10 // adds function libraries and the counters of streams
+	activeTimeVersion = 11 // adds the active times of stream consumers
+	fieldTTLVersion   = 12 // adds hash field TTLs
 	// maxVersion is the version written by Redis 8.8. Raising it changes what RESTORE accepts and
 	// therefore requires a new apply level.
 	maxVersion = 14
@@ -78,8 +80,8 @@ func check(payload []byte, minBody int) error {
 	return nil
 }
 
-// RDB type codes. For codeListZip through codeSetPack, and for codeHashTTLPack, the elements are
-// packed into one or more strings.
+// RDB type codes. From codeListZip on, except for codeHashTTL, the elements are packed into one or
+// more strings.
 const (
 	codeString       = 0
 	codeList         = 1
@@ -93,13 +95,18 @@ const (
 	codeScoresZip    = 12
 	codeHashZip      = 13
 	codeQuickList    = 14 // list of ziplists
+	codeStream       = 15
 	codeHashPack     = 16
 	codeScoresPack   = 17
 	codeQuickList2   = 18 // list of listpacks and plain items
+	codeStream2      = 19 // adds counters
 	codeSetPack      = 20
+	codeStream3      = 21 // adds active times
 	codeHashTTL      = 24
 	codeHashTTLPack  = 25
-	plainNode        = 1 // node types within codeQuickList2
+	codeStream4      = 26 // adds producers
+	codeStream5      = 27 // adds released entries
+	plainNode        = 1  // node types within codeQuickList2
 	packedNode       = 2
 	scoreNaN         = 253 // special values of a score's length byte
 	scoreInfinity    = 254

@@ -21,16 +21,16 @@ const flushSize = 64 << 10
 
 // NewFile starts an RDB file. The two flags specify whether the file will contain function
 // libraries (Redis 7.0 or later) and hash field TTLs (Redis 7.4 or later). If both are false, Redis
-// 5 can read the file.
+// 5 can read the file, unless it contains a stream.
 func NewFile(to io.Writer, libraries, fieldTTLs bool) *File {
-	version := plainVersion
+	version := uint16(plainVersion)
 	switch {
 	case fieldTTLs:
 		version = fieldTTLVersion
 	case libraries:
 		version = librariesVersion
 	}
-	return &File{out: to, w: Writer{b: fmt.Appendf(nil, "REDIS%04d", version)}, sum: ^uint64(0)}
+	return &File{out: to, w: Writer{b: fmt.Appendf(nil, "REDIS%04d", version), version: version}, sum: ^uint64(0)}
 }
 
 // Aux writes an auxiliary field, a name-value pair of file metadata.
@@ -58,9 +58,7 @@ func (f *File) Database(db, keys int) {
 // Key starts a key with n elements, which the caller then writes with Add. expireTime is the key's
 // expire time, and minExpire is the earliest expire time of its fields. For both, 0 means none.
 func (f *File) Key(key []byte, expireTime int64, kind Kind, n int, minExpire int64) {
-	if expireTime != 0 {
-		f.w.b = binary.LittleEndian.AppendUint64(append(f.w.b, codeExpireTime), uint64(expireTime))
-	}
+	f.writeExpireTime(expireTime)
 	f.w.kind, f.w.minExpire = kind, minExpire
 	if minExpire != 0 {
 		f.w.b = append(f.w.b, codeHashTTL)
@@ -72,6 +70,13 @@ func (f *File) Key(key []byte, expireTime int64, kind Kind, n int, minExpire int
 	}
 	if kind != String {
 		f.w.length(uint64(n))
+	}
+}
+
+func (f *File) writeExpireTime(expireTime int64) {
+	if expireTime != 0 {
+		f.w.b = append(f.w.b, codeExpireTime)
+		f.w.time(expireTime)
 	}
 }
 

@@ -1,6 +1,9 @@
 package rdb
 
-import "iter"
+import (
+	"encoding/binary"
+	"iter"
+)
 
 // zipList iterates over the entries of a ziplist:
 //
@@ -44,27 +47,34 @@ func (r *Reader) zipList(packed []byte) iter.Seq[[]byte] {
 // Each entry consists of an encoding or length, the data, and a trailer that holds their combined
 // size.
 func (r *Reader) listPack(packed []byte) iter.Seq[[]byte] {
-	return r.packed(packed, 4+2, 4, func(c *cursor) []byte {
-		before := len(c.b)
-		text := c.listPackEntry()
-		c.take(backLength(before - len(c.b)))
-		return text
-	})
+	return r.packed(packed, listPackHead, 4, (*cursor).listPackEntry)
+}
+
+const listPackHead = 4 + 2
+
+func (c *cursor) listPackEntry() []byte {
+	before := len(c.b)
+	text := c.listPackData()
+	size, padded := backLength(before - len(c.b))
+	if padded && len(c.b) > 0 && c.b[0] == 0 {
+		size++
+	}
+	c.take(size)
+	return text
 }
 
 // backLength returns the size of the length trailer of an n-byte entry. The trailer stores 7 bits
-// per byte.
-func backLength(n int) uint64 {
-	size := uint64(1)
-	for n >= 1<<7 {
-		n >>= 7
+// per byte. If padded is true, Redis 7 writes an extra leading zero, whereas Redis 8.8 and Valkey 9
+// do not. Neither side can read the other's form.
+func backLength(n int) (size uint64, padded bool) {
+	for size = 1; n>>(7*size) > 0; {
 		size++
 	}
-	return size
+	return size, size > 1 && n == 1<<(7*size)-1
 }
 
-// listPackEntry reads a listpack entry, excluding its trailing length.
-func (c *cursor) listPackEntry() []byte {
+// listPackData reads a listpack entry, excluding its trailing length.
+func (c *cursor) listPackData() []byte {
 	switch first := c.byte(); {
 	case first < 0x80:
 		return formatInt(int64(first))
@@ -144,13 +154,12 @@ func (r *Reader) zipMap(packed []byte) iter.Seq[[]byte] {
 func (r *Reader) packed(b []byte, head, countAt int, next func(c *cursor) []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		const unknownCount = 0xffff // stored if the count does not fit in 16 bits
-		c := cursor{b: b}
-		if size := c.uint(4); size != uint64(len(b)) || len(b) <= head || b[len(b)-1] != 0xff {
+		if !isFramed(b, head) {
 			r.in.bad = true
 			return
 		}
 		count := int(b[countAt]) | int(b[countAt+1])<<8
-		c.b = b[head : len(b)-1]
+		c := cursor{b: b[head : len(b)-1]}
 		n := 0
 		for ; len(c.b) > 0; n++ {
 			text := next(&c)
@@ -166,6 +175,12 @@ func (r *Reader) packed(b []byte, head, countAt int, next func(c *cursor) []byte
 			r.in.bad = true
 		}
 	}
+}
+
+// isFramed reports whether a ziplist or listpack has a header of the given size, the correct total
+// size and a terminator.
+func isFramed(b []byte, head int) bool {
+	return len(b) > head && int64(binary.LittleEndian.Uint32(b)) == int64(len(b)) && b[len(b)-1] == 0xff
 }
 
 // intSet reads an intset: the integer size (4 bytes), the count (4 bytes), and the integers.

@@ -65,7 +65,7 @@ func formatElements(kind rdb.Kind, r *rdb.Reader) (list []string) {
 			text += "=" + string(e.Value)
 		case rdb.SortedSet:
 			text += "~" + strconv.FormatFloat(e.Score, 'g', -1, 64)
-		case rdb.String, rdb.List, rdb.Set:
+		case rdb.String, rdb.List, rdb.Set, rdb.StreamKind:
 		}
 		if e.ExpireTime != 0 {
 			text += "@" + strconv.FormatInt(e.ExpireTime, 10)

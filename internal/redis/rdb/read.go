@@ -22,6 +22,7 @@ var kinds = map[byte]Kind{
 	codeSet: Set, codeIntSet: Set, codeSetPack: Set,
 	codeScoreStrings: SortedSet, codeScores: SortedSet, codeScoresZip: SortedSet, codeScoresPack: SortedSet,
 	codeHash: Hash, codeHashZip: Hash, codeHashPack: Hash, codeHashTTL: Hash, codeHashTTLPack: Hash,
+	codeStream: StreamKind, codeStream2: StreamKind, codeStream3: StreamKind, codeStream4: StreamKind, codeStream5: StreamKind,
 }
 
 // NewReader returns a Reader for a payload that has passed Check. Elements that are stored
@@ -46,7 +47,7 @@ func (r *Reader) Budget() int64 { return r.budget }
 func (r *Reader) Err() error { return r.err }
 
 // Elements iterates over the elements, stopping at the first error (see Err). Names may repeat.
-// Each pointer is valid only until the next iteration.
+// Each pointer is valid only until the next iteration. For a stream, use LoadStream instead.
 func (r *Reader) Elements() iter.Seq[*Element] {
 	return func(yield func(*Element) bool) {
 		n := 0
@@ -201,7 +202,7 @@ func (r *Reader) group(entries iter.Seq[[]byte], yield func(e *Element) bool) bo
 			e.Score = r.parseScore(parts[1])
 		case Hash:
 			e.Value = parts[1]
-		case String, List, Set:
+		case String, List, Set, StreamKind:
 		}
 		if width == 3 {
 			expireTime, err := strconv.ParseInt(string(parts[2]), 10, 64)

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Split makes Next return a large collection as consecutive records of about partSize encoded bytes
 // each, so that the Stream's size limit applies to each part instead of the whole collection. Every
-// part is a valid payload; see Record.Continued. If a part is unsupported, it is the key's last
-// one. A collection that is encoded as a single string, such as a listpack, is never split.
+// part is a valid payload, except that only Record.Commands can read the parts of a stream, whose
+// last part holds all of its groups. If a part is unsupported, it is the key's last one. A
+// collection that is encoded as a single string, such as a listpack, is never split.
 func (s *Stream) Split(partSize int) { s.partSize = partSize }
 
 // remainder describes the unread part of a collection.
@@ -17,14 +19,17 @@ type remainder struct {
 	record Record // the next part, without its payload
 	code   byte
 	head   []byte // the bytes that precede the item count
-	item   string // layout of an item, which is an element or a quicklist node
+	item   string // layout of an item, which is an element or a node
+	tail   string // layout of what follows the items
 	count  uint64 // number of unread items
 }
 
-// beginParts reads a collection up to its first item. head and item are layouts.
-func (s *Stream) beginParts(r Record, code byte, head, item string) {
+// beginParts reads a collection up to its first item.
+func (s *Stream) beginParts(r Record, code byte, layout string) {
+	head, list, _ := strings.Cut(layout, "(")
+	item, tail, _ := strings.Cut(list, ")")
 	prefix, _ := s.in.capture(s.maxSize, func() { s.in.skipLayout(head) }) // at most 8 bytes
-	s.rest = remainder{record: r, code: code, head: bytes.Clone(prefix), item: item}
+	s.rest = remainder{record: r, code: code, head: bytes.Clone(prefix), item: item, tail: tail}
 	s.rest.count = s.in.length()
 }
 
@@ -34,6 +39,9 @@ func (s *Stream) readPart() (r Record, err error) {
 		// Once the size limit is exceeded, skip all remaining items.
 		for ; n < rest.count && s.in.err == nil && (len(s.in.captured) < s.partSize || s.in.budget < 0); n++ {
 			s.in.skipLayout(rest.item)
+		}
+		if n == rest.count {
+			s.in.skipLayout(rest.tail)
 		}
 	})
 	rest.count -= n

@@ -23,7 +23,7 @@ type Record struct {
 	Freq       int64 // access frequency as reported by OBJECT FREQ, if the server tracked it
 
 	// Payload is the value in DUMP format. If the value cannot be imported, Payload is nil and
-	// Unsupported describes the value, for example "stream".
+	// Unsupported describes the value, for example "array".
 	Payload     []byte
 	Unsupported string
 
@@ -73,13 +73,8 @@ const (
 
 // Type codes that Holdfast does not support.
 const (
-	codeModule  = 7
-	codeStream  = 15
-	codeStream2 = 19
-	codeStream3 = 21
-	codeStream4 = 26
-	codeStream5 = 27
-	codeArray   = 28
+	codeModule = 7
+	codeArray  = 28
 )
 
 // codeValkeyHash is Valkey 9's type code for a hash with field TTLs.
@@ -98,8 +93,8 @@ var layouts = map[byte]string{
 	codeStream:  "(ss)lll(sll(888l)(s8(88)))",
 	codeStream2: "(ss)llllllll(slll(888l)(s8(88)))",
 	codeStream3: "(ss)llllllll(slll(888l)(s88(88)))",
-	codeStream4: "(ss)llllllll(slll(888l)(s88(88)))ll(s(sll))ll",     // adds producers
-	codeStream5: "(ss)llllllll(slll(888l)(s88(88))(88))ll(s(sll))ll", // adds released entries
+	codeStream4: "(ss)llllllll(slll(888l)(s88(88)))ll(s(sll))ll",
+	codeStream5: "(ss)llllllll(slll(888l)(s88(88))(88))ll(s(sll))ll",
 	codeArray:   "a",
 	codeModule:  "m",
 
@@ -212,8 +207,8 @@ func (s *Stream) readKeyValue(code byte, r Record) (Record, error) {
 		s.in.skipLayout(layout)
 		return r, s.in.err
 	}
-	if head, item, ok := strings.Cut(layout, "("); ok && s.partSize > 0 {
-		s.beginParts(r, code, head, strings.TrimSuffix(item, ")"))
+	if strings.Contains(layout, "(") && s.partSize > 0 {
+		s.beginParts(r, code, layout)
 		return s.readPart()
 	}
 	value, fits := s.in.capture(s.maxSize, func() { s.in.skipLayout(layout) })
@@ -233,7 +228,6 @@ const tooLargeFormat = "value larger than %d bytes"
 
 var unsupportedTypes = map[byte]string{
 	codeModule: "value of a module", codeArray: "array",
-	codeStream: "stream", codeStream2: "stream", codeStream3: "stream", codeStream4: "stream", codeStream5: "stream",
 }
 
 // newPayload copies an RDB-encoded value into a payload that RESTORE accepts.

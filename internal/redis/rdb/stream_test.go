@@ -9,6 +9,7 @@ import (
 	"hash/crc64"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -22,8 +23,24 @@ func withTrailer(content string) []byte {
 	return binary.LittleEndian.AppendUint64(b, sum)
 }
 
-func stream(b []byte) *rdb.Stream {
-	return rdb.NewStream(bufio.NewReaderSize(bytes.NewReader(b), 16), sizeLimit)
+func stream(b []byte) *rdb.Stream { return streamWithLimit(b, sizeLimit) }
+
+func streamWithLimit(b []byte, maxSize int64) *rdb.Stream {
+	return rdb.NewStream(bufio.NewReaderSize(bytes.NewReader(b), 16), maxSize)
+}
+
+// fixture returns the records in a file of the testdata directory.
+func fixture(tb testing.TB, name string) []rdb.Record {
+	tb.Helper()
+	b, err := os.ReadFile("testdata/" + name + ".rdb")
+	if err != nil {
+		tb.Fatal(err)
+	}
+	list, err := records(stream(b))
+	if !errors.Is(err, io.EOF) {
+		tb.Fatalf("%s: %v", name, err)
+	}
+	return list
 }
 
 // records returns all records in s and the error that stopped reading.
@@ -133,7 +150,8 @@ func TestCorruptStreamsAreRejected(t *testing.T) {
 }
 
 // fixtureKeys returns the contents of testdata/*.rdb in the notation of payloads.txt. Each file is
-// named after the server that wrote it. Only files from Redis 7.4 and later have field TTLs.
+// named after the server that wrote it. Only files from Redis 7.4 and later have field TTLs and
+// active times.
 func fixtureKeys() map[string]string {
 	many := map[string][]string{}
 	add := func(key, format string, args ...any) { many[key] = append(many[key], fmt.Sprintf(format, args...)) }
@@ -150,7 +168,7 @@ func fixtureKeys() map[string]string {
 	all := map[string]string{
 		"text": "hello", "number": "12345", "long": strings.Repeat("x", 500), "later": "v", "other": "db",
 		"list": "a|b|3|-70000", "ints": "1|2|300", "words": "7|a|b", "hash": "f=v@4102444800123|g=1", "scores": "a~1|b~2.5|c~-Inf",
-		"stream": "stream",
+		"stream": "{2-1 0-0 2}|1-1 f=v|2-1 f=v|group g 1-1 1|consumer me T T|consumer you T -1|pending 1-1 me T 1",
 	}
 	for key, elements := range many {
 		if key != "manyitems" {
@@ -163,21 +181,15 @@ func fixtureKeys() map[string]string {
 
 func TestReadsFilesFromRealServers(t *testing.T) {
 	for _, server := range []string{"redis-6.2", "redis-7.0", "redis-7.4", "redis-8.6", "valkey-9.1"} {
-		b, err := os.ReadFile("testdata/" + server + ".rdb")
-		if err != nil {
-			t.Fatal(err)
-		}
-		list, err := records(stream(b))
-		if !errors.Is(err, io.EOF) {
-			t.Errorf("%s: %v", server, err)
-		}
 		want := fixtureKeys()
-		for _, r := range list {
+		for _, r := range fixture(t, server) {
 			if r.Library != nil {
 				continue
 			}
 			got := r.Unsupported
-			if r.Payload != nil {
+			if r.Kind() == rdb.StreamKind {
+				got = regexp.MustCompile(`\d{13}`).ReplaceAllString(describeStream(loadStream(t, r.Payload)), "T")
+			} else if r.Payload != nil {
 				in, err := rdb.NewReader(r.Payload, sizeLimit)
 				if err != nil {
 					t.Fatal(err)
@@ -187,7 +199,10 @@ func TestReadsFilesFromRealServers(t *testing.T) {
 			key := string(r.Key)
 			expected := want[key]
 			if server < "redis-7.4" {
-				expected = strings.ReplaceAll(expected, "@4102444800123", "")
+				expected = strings.NewReplacer("@4102444800123", "", "you T -1", "you T T").Replace(expected)
+			}
+			if server < "redis-7.0" { // entries-read is unknown
+				expected = strings.ReplaceAll(expected, "g 1-1 1", "g 1-1 -1")
 			}
 			if got != expected {
 				t.Errorf("%s: %s is %q, want %q", server, key, got, expected)
@@ -203,21 +218,21 @@ func TestReadsFilesFromRealServers(t *testing.T) {
 	}
 }
 
-// Types added in Redis 8.6 and 8.8 are skipped: streams with producers or released entries, and
-// arrays.
-func TestNewTypesAreSkipped(t *testing.T) {
-	for name, want := range map[string][]string{"redis-8.6-stream": {"stream"}, "redis-8.8-new": {"array", "array", "stream"}} {
-		b, err := os.ReadFile("testdata/" + name + ".rdb")
-		if err != nil {
-			t.Fatal(err)
-		}
-		list, err := records(stream(b))
+// Of what Redis 8.6 and 8.8 added, the producers of a stream are dropped, whereas arrays and
+// released entries are unsupported.
+func TestNewTypesAreReadOrSkipped(t *testing.T) {
+	for name, want := range map[string][]string{"redis-8.6-stream": {""}, "redis-8.8-new": {"array", "array", "stream with entries released by XNACK"}} {
 		var lost []string
-		for _, r := range list {
+		for _, r := range fixture(t, name) {
+			if r.Payload != nil {
+				if err := r.Commands(sizeLimit, func([][]byte) error { return nil }); err != nil {
+					r.Unsupported = err.Error()
+				}
+			}
 			lost = append(lost, r.Unsupported)
 		}
-		if slices.Sort(lost); !errors.Is(err, io.EOF) || !slices.Equal(lost, want) {
-			t.Errorf("%s: got %q, %v", name, lost, err)
+		if slices.Sort(lost); !slices.Equal(lost, want) {
+			t.Errorf("%s: got %q, want %q", name, lost, want)
 		}
 	}
 }
@@ -254,6 +269,7 @@ func TestLargeCollectionsAreSplit(t *testing.T) {
 func FuzzStream(f *testing.F) {
 	whole := file(f)
 	f.Add(whole)
+	f.Add(withTrailer("REDIS0010" + handMade[:1] + "\x01k" + handMade[1:]))
 	for i := 0; i < len(whole); i += 100 {
 		f.Add(append([]byte("REDIS0012"), whole[i:]...))
 	}

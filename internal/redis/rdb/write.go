@@ -14,7 +14,8 @@ type Writer struct {
 }
 
 // NewWriter starts the payload for a value with n elements. sizeHint is the approximate size in
-// bytes. minExpire is the earliest expire time of any field, or 0 for none.
+// bytes. minExpire is the earliest expire time of any field, or 0 for none. For a stream, use
+// StreamPayload instead.
 func NewWriter(kind Kind, n, sizeHint int, minExpire int64) *Writer {
 	w := &Writer{b: make([]byte, 0, sizeHint), kind: kind, version: plainVersion, minExpire: minExpire}
 	if minExpire != 0 {
@@ -61,7 +62,7 @@ func (w *Writer) writeValue(e *Element, text func(b []byte)) {
 		text(e.Value)
 	case SortedSet:
 		w.b = binary.LittleEndian.AppendUint64(w.b, math.Float64bits(e.Score))
-	case String, List, Set:
+	case String, List, Set, StreamKind:
 	}
 }
 

@@ -1,6 +1,7 @@
 package differential
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -18,7 +19,10 @@ var Seed = flag.Uint64("dice", rand.Uint64(), "seed for the random commands that
 const CommandsPerRound = 2000
 
 // Pair holds one connection to Holdfast and one to redis-server.
-type Pair struct{ Holdfast, Redis *testkit.Client }
+type Pair struct {
+	Holdfast, Redis *testkit.Client
+	Origin          Origin // of the data that DiffDatabase compares
+}
 
 // Do sends the same commands to both servers and returns their replies.
 func (p Pair) Do(t testing.TB, commands ...[]string) (holdfast, redis []testkit.Reply) {
@@ -85,17 +89,22 @@ func (p Pair) DiffDatabase(t testing.TB, db string) (keys []string, diff string)
 	if _, diff := p.Compare(t, inspect); diff != "" {
 		return nil, "database " + db + ": " + diff
 	}
+	if diff := p.DiffStreams(t, keys...); diff != "" {
+		return nil, "database " + db + ": " + diff
+	}
 	return keys, ""
 }
 
 // exchange copies each server's values to the other with DUMP and RESTORE. Redis chooses the
 // encoding of a restored value from its contents alone, regardless of how large the original once
-// was. exchange returns a description of the first failed RESTORE, or "" if all succeed.
+// was. exchange returns a description of the first failed RESTORE or inexact copy of a stream,
+// or "" if there is none.
 func (p Pair) exchange(t testing.TB, keys []string) string {
 	t.Helper()
 	var dumps, toHoldfast, toRedis [][]string
+	var copies []string
 	for _, key := range keys {
-		dumps = append(dumps, []string{"DUMP", key})
+		dumps, copies = append(dumps, []string{"DUMP", key}), append(copies, copyKey(key))
 	}
 	holdfast, redis := p.Do(t, dumps...)
 	for i, key := range keys {
@@ -108,7 +117,7 @@ func (p Pair) exchange(t testing.TB, keys []string) string {
 			return fmt.Sprintf("RESTORE of %s: Holdfast %s, redis-server %s", key, holdfast[i], redis[i])
 		}
 	}
-	return ""
+	return cmp.Or(p.diffStreams(t, keys, copies), p.diffStreams(t, copies, keys))
 }
 
 // Compare runs commands on both servers. It returns Redis's replies, or a description of the first
