@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit/dice"
+	"github.com/holdfast/holdfast/internal/testkit/differential"
 	"github.com/holdfast/holdfast/internal/testkit/verify"
 	"github.com/holdfast/holdfast/store/ownership"
 )
@@ -244,7 +245,7 @@ func (c *cluster) keys() (map[string]string, error) {
 		}
 		for _, key := range replies[1].Strings() {
 			reads := [][]string{{"GET", key}, {"LRANGE", key, "0", "-1"}, {"HGETALL", key}, {"SMEMBERS", key}, {"ZRANGE", key, "0", "-1", "WITHSCORES"}}
-			values, err := conn.Pipeline(append(reads, []string{"PEXPIRETIME", key})...)
+			values, err := conn.Pipeline(append(reads, []string{"PEXPIRETIME", key}, differential.StreamQuery(key))...)
 			if err != nil {
 				return nil, err
 			}
@@ -253,6 +254,9 @@ func (c *cluster) keys() (map[string]string, error) {
 				if values[i].Err() == nil { // the other reads fail with WRONGTYPE
 					fields = append(fields, dice.Normalize(read, values[i]))
 				}
+			}
+			if info := values[len(reads)+1]; info.Err() == nil {
+				fields = append(fields, fmt.Sprint(differential.DescribeStream(info, differential.Copied)))
 			}
 			keys[fmt.Sprintf("key %q in database %s", key, db)] = strings.Join(fields, " ")
 		}

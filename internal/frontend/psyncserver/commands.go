@@ -235,6 +235,8 @@ func (w *writer) collection(key []byte, t store.Type, before, after collection.B
 		w.sortedSet(key, collection.SortedSetOf(before, w.seed), collection.SortedSetOf(after, w.seed))
 	case store.TypeList:
 		return w.list(key, before, after)
+	case store.TypeStream:
+		return w.streamKey(key, before, after)
 	case store.TypeNone, store.TypeString:
 	}
 	return true

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit/dice"
 	"github.com/holdfast/holdfast/store"
@@ -125,6 +126,10 @@ func (s *testStore) contents(tb testing.TB) []string {
 	for db := range view.Databases() {
 		err := view.Each(db, func(r store.Record) error {
 			body := r.Value.Body()
+			if r.Value.Type() == store.TypeStream {
+				list = append(list, fmt.Sprintf("%d %q %d %q", db, r.Key, r.ExpireTime, streamContents(body)))
+				return nil
+			}
 			list = append(list, fmt.Sprintf("%d %q %s %d %x %q", db, r.Key, r.Value.Type(), r.ExpireTime, body.Hash(1), r.Value.Bytes()))
 			return nil
 		})
@@ -137,6 +142,17 @@ func (s *testStore) contents(tb testing.TB) []string {
 		list = append(list, name+" "+code)
 	}
 	return list
+}
+
+// streamContents serializes a stream without the times of its consumers, which are not replicated.
+func streamContents(body collection.Body) []byte {
+	s, timeless := collection.StreamOf(body, 0), collection.StreamOf(body, 0)
+	for g := range s.Groups() {
+		for c := range s.Consumers(g.Name) {
+			timeless.SetConsumer(g.Name, collection.Consumer{Name: c.Name})
+		}
+	}
+	return rdb.StreamPayload(&timeless, 0)
 }
 
 // differs executes commands on one store and replays the translated changes on another. It returns
@@ -183,14 +199,28 @@ func searchForDifference(t *testing.T, differs func(commands [][]string) string)
 	}
 	seed := rand.Uint64()
 	d := dice.New(seed).All()
-	for range rounds {
+	for round := range rounds + rounds/2 {
 		commands := d.Commands(200)
+		if round >= rounds {
+			commands = streamCommands(d)
+		}
 		if differs(commands) == "" {
 			continue
 		}
 		commands = dice.Shrink(commands, func(c [][]string) bool { return differs(c) != "" })
 		t.Fatalf("seed %d:\n%s%s", seed, dice.Format(commands), differs(commands))
 	}
+}
+
+// streamCommands returns random stream commands, some of which replace a stream with another.
+func streamCommands(d dice.Dice) (commands [][]string) {
+	key := func() string { return "t" + strconv.Itoa(1+d.IntN(3)) }
+	for _, args := range d.StreamCommands(300) {
+		if commands = append(commands, args); d.IntN(40) == 0 {
+			commands = append(commands, []string{"COPY", key(), key(), "REPLACE"})
+		}
+	}
+	return commands
 }
 
 // P1: Replay also yields the same data when a single script makes all changes and the journal
@@ -267,7 +297,7 @@ func TestSmallChangesAreShort(t *testing.T) {
 	const n = 5000
 	a := newTestStore(t)
 	for i := range n {
-		for _, line := range []string{"HSET h f%d v", "SADD s m%d", "ZADD z %[1]d m%[1]d", "RPUSH l i%d", "RPUSH same x"} {
+		for _, line := range []string{"HSET h f%d v", "SADD s m%d", "ZADD z %[1]d m%[1]d", "RPUSH l i%d", "RPUSH same x", "XADD q 1%d-1 f v"} {
 			a.line(t, strings.TrimSuffix(fmt.Sprintf(line, i), "%!(EXTRA int="+strconv.Itoa(i)+")"))
 		}
 	}
@@ -297,6 +327,24 @@ func TestSmallChangesAreShort(t *testing.T) {
 		{"APPEND str abc", "APPEND str abc"},
 		{"INCR counter", "SET counter 1"},
 		{"SET counter 5 EX 10", "SET counter 5 PXAT 1800000010000"},
+		{"XADD q MAXLEN 5000 20000-1 a b", "MULTI;XADD q 20000-1 a b;XTRIM q MAXLEN 5000;EXEC"},
+		{"XTRIM q MINID 14000", "XTRIM q MAXLEN 1001"},
+		{"XDEL q 14500-1", "XDEL q 14500-1"},
+		{"XGROUP CREATE q g 0", "MULTI;XGROUP CREATE q g 0;XGROUP SETID q g 0-0 ENTRIESREAD -1;EXEC"},
+		{"XGROUP CREATECONSUMER q g c", "XGROUP CREATECONSUMER q g c"},
+		{
+			"XREADGROUP GROUP g c COUNT 2 STREAMS q >",
+			"MULTI;XCLAIM q g c 0 14000-1 14001-1 TIME 1800000000000 RETRYCOUNT 1 FORCE JUSTID;XGROUP SETID q g 14001-1 ENTRIESREAD -1;EXEC",
+		},
+		{"XACK q g 14000-1", "XACK q g 14000-1"},
+		{"XGROUP SETID q g $", "XGROUP SETID q g 20000-1 ENTRIESREAD -1"},
+		{
+			"EVAL redis.call('xadd','q','20001-1','a','b');redis.call('xreadgroup','group','g','c','streams','q','>');redis.call('xdel','q','20001-1') 0",
+			"MULTI;XADD q 20001-1  ;XCLAIM q g c 0 20001-1 TIME 1800000000000 RETRYCOUNT 1 FORCE JUSTID;XDEL q 20001-1;" +
+				"XGROUP SETID q g 20001-1 ENTRIESREAD 5002;EXEC",
+		},
+		{"XGROUP DELCONSUMER q g c", "XGROUP DELCONSUMER q g c"},
+		{"XGROUP DESTROY q g", "XGROUP DESTROY q g"},
 		{"RENAME h h2", "RENAME h h2"},
 		{"MOVE h2 1", "MOVE h2 1"},
 		{"DEL z", "DEL z"},

@@ -87,9 +87,14 @@ var kinds = [...]rdb.Kind{
 
 // writeKey writes one key and reports whether its field TTLs were omitted.
 func writeKey(f *rdb.File, rec *store.Record, fieldTTLs bool) (lost bool) {
-	body, kind := rec.Value.Body(), kinds[rec.Value.Type()]
+	body := rec.Value.Body()
+	if rec.Value.Type() == store.TypeStream {
+		s := collection.StreamOf(body, 0)
+		f.Stream([]byte(rec.Key), rec.ExpireTime, &s)
+		return false
+	}
 	var hash collection.Hash
-	first := int64(0)
+	kind, first := kinds[rec.Value.Type()], int64(0)
 	if kind == rdb.Hash {
 		hash = collection.HashOf(body, 0)
 		if first = hash.NextExpiry(); !fieldTTLs {
@@ -98,8 +103,6 @@ func writeKey(f *rdb.File, rec *store.Record, fieldTTLs bool) (lost bool) {
 	}
 	f.Key([]byte(rec.Key), rec.ExpireTime, kind, rec.Value.Len(), first)
 	switch kind {
-	case rdb.String:
-		f.Add(&rdb.Element{Name: rec.Value.Bytes()})
 	case rdb.Hash:
 		for e := range hash.All() {
 			f.Add(&rdb.Element{Name: e.Name, Value: e.Value, ExpireTime: e.ExpireTime})
@@ -119,6 +122,8 @@ func writeKey(f *rdb.File, rec *store.Record, fieldTTLs bool) (lost bool) {
 		for m := range set.From(0) {
 			f.Add(&rdb.Element{Name: m.Name, Score: m.Score})
 		}
+	default:
+		f.Add(&rdb.Element{Name: rec.Value.Bytes()})
 	}
 	return lost
 }

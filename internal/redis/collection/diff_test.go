@@ -45,3 +45,29 @@ func TestSetChangesReportsAllDifferences(t *testing.T) {
 		}
 	}
 }
+
+// The time to diff a stream should grow only with the logarithm of its length, even if half of its
+// entries are trimmed.
+func BenchmarkStreamChanges(b *testing.B) {
+	fields := [][]byte{[]byte("name"), []byte("value")}
+	for _, n := range []int{1000, 1_000_000} {
+		s := collection.StreamOf(collection.Body{}, 5)
+		for i := range n {
+			s.Append(collection.StreamID{Ms: uint64(i + 1)}, fields)
+		}
+		before := collection.StreamOf(s.Body(), 5)
+		for _, trimmed := range []int{1, n / 2} {
+			s := collection.StreamOf(before.Body(), 5)
+			s.Append(collection.MaxStreamID(), fields)
+			s.Delete(0, trimmed)
+			after := collection.StreamOf(s.Body(), 5)
+			b.Run(fmt.Sprintf("entries=%d/trimmed=%d", n, trimmed), func(b *testing.B) {
+				for b.Loop() {
+					if d, ok := collection.StreamChanges(&before, &after); !ok || d.Added != 1 || !d.Trimmed {
+						b.Fatalf("got %+v, %v", d, ok)
+					}
+				}
+			})
+		}
+	}
+}
