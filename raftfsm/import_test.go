@@ -85,8 +85,8 @@ func TestImportStepsApplyExactlyOnce(t *testing.T) {
 	first := r.step(10, "incr n", "incr n")
 	wantOutcomes(t, r.submit(first, first), ok, moved)
 	wantOutcomes(t, r.submit(first), moved)
-	fails := r.submit(r.step(20, "incr n", "lpush n x"), r.step(20, "xadd s * a b"), r.step(20, "select 1"))
-	if got := outcomes(fails); !strings.HasPrefix(got[0], "-WRONGTYPE") || !strings.Contains(got[1], "xadd") {
+	fails := r.submit(r.step(20, "incr n", "lpush n x"), r.step(20, "arset s 0 a"), r.step(20, "select 1"))
+	if got := outcomes(fails); !strings.HasPrefix(got[0], "-WRONGTYPE") || !strings.Contains(got[1], "arset") {
 		t.Errorf("got %q", got)
 	}
 	if now := r.store.Import(); r.value("n") != "2" || now.Offset != 10 {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -171,12 +172,12 @@ func (t *target) rejectReason(r *rdb.Record) string {
 	case errors.Is(err, rdb.ErrTooLarge):
 		return fmt.Sprintf("string or element larger than %d bytes", t.maxBytes)
 	case err != nil:
-		return "corrupt value"
+		return cmp.Or(rdb.AsUnsupported(err), "corrupt value")
 	}
 	return ""
 }
 
-var kindNames = [...]string{rdb.String: "strings", rdb.List: "lists", rdb.Set: "sets", rdb.SortedSet: "sorted sets", rdb.Hash: "hashes"}
+var kindNames = [...]string{rdb.String: "strings", rdb.List: "lists", rdb.Set: "sets", rdb.SortedSet: "sorted sets", rdb.Hash: "hashes", rdb.StreamKind: "streams"}
 
 // recordStats counts records by type and outcome.
 type recordStats struct {

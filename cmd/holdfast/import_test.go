@@ -65,7 +65,7 @@ func writes(commands []string) (list []string) {
 // if any data would be lost.
 func TestImportRequiresConfirmation(t *testing.T) {
 	all := writeAOF(t, "SET k v PXAT 1800000001000", "SET due v PXAT 1800000000000", "SELECT 1", "RPUSH l a")
-	some := writeAOF(t, "SET k v", "XADD s 1-1 f v", "SET long "+strings.Repeat("v", 101), "SELECT 4", "SET k v")
+	some := writeAOF(t, "SET k v", "ARSET s 0 v", "SET long "+strings.Repeat("v", 101), "SELECT 4", "SET k v")
 	for _, c := range []struct {
 		name, keyspace string
 		args           []string
@@ -76,7 +76,7 @@ func TestImportRequiresConfirmation(t *testing.T) {
 		{"all", "", []string{all}, exitOK, []string{"strings: 1", "lists: 1", "expired (skipped): 1", "keys written: 2"}, []string{"SELECT 0", "RESTORE k", "SELECT 1", "RESTORE l"}},
 		{"keys", "db0:keys=1", []string{all}, exitFailed, []string{"--replace"}, nil},
 		{"keys, replaced", "db0:keys=1", []string{all, "--replace"}, exitOK, nil, []string{"SELECT 0", "RESTORE k", "SELECT 1", "RESTORE l"}},
-		{"loss", "", []string{some}, exitFailed, []string{"stream: 1", "string or element larger than 100 bytes: 1", "key in database 4 (the cluster has 4 databases): 1", "--accept-loss"}, nil},
+		{"loss", "", []string{some}, exitFailed, []string{`unsupported command "ARSET": 1`, "string or element larger than 100 bytes: 1", "key in database 4 (the cluster has 4 databases): 1", "--accept-loss"}, nil},
 		{"loss, accepted", "", []string{some, "--accept-loss"}, exitOK, []string{"keys written: 1"}, []string{"SELECT 0", "RESTORE k"}},
 		{"no such file", "", []string{"/none"}, exitFailed, []string{"no such file"}, nil},
 	} {

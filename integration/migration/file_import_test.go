@@ -38,6 +38,12 @@ func redisDir(t testing.TB, redis *testkit.Client) string {
 	return redis.MustDo(t, "CONFIG", "GET", "dir").Strings()[1]
 }
 
+// randomCommands returns n random commands, followed by enough stream commands to leave consumer
+// groups with pending entries.
+func randomCommands(d dice.Dice, n int) [][]string {
+	return append(d.Commands(n), d.StreamCommands(n/4)...)
+}
+
 // P3: after a Redis server has run random commands, importing its files reproduces its data,
 // including expire times to the millisecond. The append-only file consists of a base file and the
 // commands that followed it.
@@ -48,7 +54,8 @@ func TestRedisFilesAreImported(t *testing.T) {
 	d := dice.New(*differential.Seed)
 	p := differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, testkit.StartRedis(t, "--appendonly", "yes", "--enable-debug-command", "yes").Addr())}
 	dir := redisDir(t, p.Redis)
-	check := func(file string) {
+	check := func(file string, origin differential.Origin) {
+		p.Origin = origin
 		p.Holdfast.MustDo(t, "FLUSHALL")
 		importFiles(t, filepath.Join(dir, file), c.Nodes[0].Addr())
 		for _, db := range []string{"0", "1", "2"} {
@@ -64,23 +71,23 @@ func TestRedisFilesAreImported(t *testing.T) {
 		}
 	}
 	for range harness.Pick(3, 40) {
-		if _, err := p.Redis.Pipeline(d.Commands(differential.CommandsPerRound)...); err != nil {
+		if _, err := p.Redis.Pipeline(randomCommands(d, differential.CommandsPerRound)...); err != nil {
 			t.Fatal(err)
 		}
 		p.Redis.MustDo(t, "SAVE")
-		check("dump.rdb")
+		check("dump.rdb", differential.Copied)
 		p.Redis.MustDo(t, "BGREWRITEAOF")
 		testkit.Eventually(t, harness.Timeout, "BGREWRITEAOF completes", func() error {
 			info := testkit.ParseInfo(string(p.Redis.MustDo(t, "INFO", "persistence").Text))
 			return testkit.Check(info["aof_rewrite_in_progress"] == "0" && info["aof_rewrite_scheduled"] == "0", "still running")
 		})
-		if _, err := p.Redis.Pipeline(d.Commands(differential.CommandsPerRound)...); err != nil {
+		if _, err := p.Redis.Pipeline(randomCommands(d, differential.CommandsPerRound)...); err != nil {
 			t.Fatal(err)
 		}
 		// Reload Redis from the file first, because the file may omit partial effects of failed
 		// commands.
 		p.Redis.MustDo(t, "DEBUG", "LOADAOF")
-		check("appendonlydir")
+		check("appendonlydir", differential.Propagated)
 	}
 }
 

@@ -189,14 +189,14 @@ func TestImportIsRejectedOrAborted(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	app, holdfast, node := testkit.MustDial(t, old.Addr()), harness.DialMaster(t, c), c.Nodes[0]
 	app.MustDo(t, "SET", "k", "v")
-	app.MustDo(t, "XADD", "queue", "*", "f", "v")
+	app.MustDo(t, "XGROUP", "CREATE", "queue", strings.Repeat("g", 513), "0", "MKSTREAM")
 	expectRejected := func(part string) {
 		t.Helper()
 		if out, err := runImport(t, "start", node, "--from", old.Addr()); err == nil || !strings.Contains(out, part) {
 			t.Errorf("got %q, want %q", out, part)
 		}
 	}
-	expectRejected("1 × stream")
+	expectRejected("1 × stream with a group or consumer name longer than 512 bytes")
 	app.MustDo(t, "DEL", "queue")
 	holdfast.MustDo(t, "SET", "own", "v")
 	expectRejected("FLUSHALL")

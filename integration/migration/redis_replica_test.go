@@ -55,7 +55,7 @@ func infoLine(info testkit.Reply, name string) string {
 // compare checks that redis has the same data as the cluster.
 func (w *redisReplica) compare(t *testing.T, redis *testkit.Redis) {
 	t.Helper()
-	p := differential.Pair{Holdfast: harness.DialMaster(t, w.c), Redis: testkit.MustDial(t, redis.Addr())}
+	p := differential.Pair{Holdfast: harness.DialMaster(t, w.c), Redis: testkit.MustDial(t, redis.Addr()), Origin: differential.Copied}
 	for _, db := range []string{"0", "1", "2"} {
 		if _, diff := p.DiffDatabase(t, db); diff != "" {
 			t.Fatal(diff)
@@ -69,7 +69,7 @@ func (w *redisReplica) compare(t *testing.T, redis *testkit.Redis) {
 // write runs n random commands on the cluster.
 func (w *redisReplica) write(t *testing.T, d dice.Dice, n int) {
 	t.Helper()
-	if _, err := harness.DialMaster(t, w.c).Pipeline(d.Commands(n)...); err != nil {
+	if _, err := harness.DialMaster(t, w.c).Pipeline(randomCommands(d, n)...); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -50,13 +50,26 @@ DELIFEQ removed v
 SET condition x IFNE y
 MSETEX 2 together 1 others 2 PXAT 33177117420000
 INCREX counter BYINT 3 PXAT 33177117420000
+XADD jobs 1-* n 1
+XADD jobs 1-* n 2
+XADD jobs KEEPREF MAXLEN ~ 5 LIMIT 10 1-* n 3
+XADD jobs DELREF 1-* n 4
+XDELEX jobs KEEPREF IDS 1 1-1
+XADD once IDMP producer message * n 1
+XADD once IDMP producer message * n 1
+XADD once IDMPAUTO producer * n 2
+XCFGSET once IDMP-DURATION 1000
 `), "\n")
 
 // Before Redis 7.0, blocking commands wait forever if the timeout is below one millisecond.
+// Valkey 9.1 can stall a pipeline in which a command has timed out.
 var blocking = strings.Fields("BLPOP BRPOP BRPOPLPUSH BLMOVE BLMPOP BZPOPMIN BZPOPMAX BZMPOP")
 
 // Before Redis 7.0, DECRBY accepts minNumber even though it cannot be negated.
 const minNumber = "-9223372036854775808"
+
+// Redis 7.2 and later wrongly accept maxNumber as the index of LSET.
+const maxNumber = "9223372036854775807"
 
 const applicationPassword = "secret of the applications"
 
@@ -106,9 +119,11 @@ func TestImportFromEveryVersion(t *testing.T) {
 // commands that fail on Redis but succeed on Holdfast.
 func (s *versionTest) write(to *testkit.Client) {
 	s.Helper()
-	lines := slices.DeleteFunc(s.dice.Commands(differential.CommandsPerRound), func(args []string) bool {
+	lines := slices.DeleteFunc(randomCommands(s.dice, differential.CommandsPerRound), func(args []string) bool {
 		name := strings.ToUpper(args[0])
-		return slices.Contains(blocking, name) || args[len(args)-1] == minNumber || s.old.major < 7 && strings.HasPrefix(name, "EVAL")
+		return slices.Contains(blocking, name) || slices.Contains(args, "BLOCK") || rereadsPending(args) ||
+			slices.Contains(args, "LSET") && slices.Contains(args, maxNumber) ||
+			args[len(args)-1] == minNumber || s.old.major < 7 && strings.HasPrefix(name, "EVAL")
 	})
 	lines = append(lines, []string{"DISCARD"}, []string{"SELECT", "0"}, []string{"DEL", "timed"})
 	for _, line := range newerWrites {
@@ -117,6 +132,14 @@ func (s *versionTest) write(to *testkit.Client) {
 	if _, err := to.Pipeline(lines...); err != nil {
 		s.Fatal(err)
 	}
+}
+
+// rereadsPending reports whether a command, which may be in a script, is an XREADGROUP that may
+// deliver pending entries again. Redis does not replicate their new delivery times and counts.
+func rereadsPending(args []string) bool {
+	at := slices.Index(args, "STREAMS")
+	return at > 0 && slices.Contains(args, "XREADGROUP") &&
+		slices.ContainsFunc(args[(at+1+len(args))/2:], func(id string) bool { return id != ">" })
 }
 
 // run runs "holdfast import".
@@ -130,9 +153,9 @@ func (s *versionTest) run(args ...string) string {
 func (s *versionTest) importLive(addr string) {
 	s.Helper()
 	s.write(s.Redis)
-	s.Redis.MustDo(s, "XADD", "queue", "*", "f", "v")
+	s.Redis.MustDo(s, "XGROUP", "CREATE", "queue", strings.Repeat("g", 513), "0", "MKSTREAM")
 	if out := s.run("start", "--from", addr, "--accept-limits"); !strings.Contains(out, "1 × stream") {
-		s.Fatalf("import of a stream printed %s", out)
+		s.Fatalf("import of a long group name printed %s", out)
 	}
 	s.Redis.MustDo(s, "DEL", "queue")
 	out := s.run("start", "--from", addr, "--accept-limits")
@@ -158,7 +181,7 @@ func (s *versionTest) importLive(addr string) {
 	}
 	s.Redis, s.Holdfast = testkit.MustDial(s, addr), testkit.MustDial(s, s.node.Addr()) // the import closed all connections
 	s.Redis.MustDo(s, "AUTH", applicationPassword)
-	s.compareAll("the running server")
+	s.compareAll("the running server", differential.Propagated)
 	if _, err := s.Redis.Do("SET", "late", "v"); err == nil {
 		s.Error("source accepts writes after the cutover")
 	}
@@ -173,7 +196,7 @@ func (s *versionTest) importFiles() {
 		aof = "appendonly.aof"
 	}
 	s.Redis.MustDo(s, "SAVE")
-	s.importFile(filepath.Join(dir, "dump.rdb"))
+	s.importFile(filepath.Join(dir, "dump.rdb"), differential.Copied)
 	s.Redis.MustDo(s, "BGREWRITEAOF")
 	testkit.Eventually(s, harness.Timeout, "BGREWRITEAOF completes", func() error {
 		info := testkit.ParseInfo(string(s.Redis.MustDo(s, "INFO", "persistence").Text))
@@ -181,16 +204,16 @@ func (s *versionTest) importFiles() {
 	})
 	s.write(s.Redis)
 	s.Redis.MustDo(s, "DEBUG", "LOADAOF") // the file may omit partial effects of failed commands
-	s.importFile(filepath.Join(dir, aof))
+	s.importFile(filepath.Join(dir, aof), differential.Propagated)
 }
 
-func (s *versionTest) importFile(path string) {
+func (s *versionTest) importFile(path string, origin differential.Origin) {
 	s.Helper()
 	s.Holdfast.MustDo(s, "FLUSHALL")
 	if out := s.run("--from-file", path); !strings.Contains(out, "keys written: ") {
 		s.Fatal(out)
 	}
-	s.compareAll(filepath.Base(path))
+	s.compareAll(filepath.Base(path), origin)
 }
 
 // replicate makes a server of this version replicate from the cluster.
@@ -200,20 +223,28 @@ func (s *versionTest) replicate(c *testkit.Cluster) {
 	s.Redis = testkit.MustDial(s, w.redis.Addr())
 	s.Redis.MustDo(s, "REPLICAOF", "127.0.0.1", strconv.Itoa(s.node.Port))
 	w.waitSynced(s.T)
-	s.compareAll(asReplica)
+	s.compareAll(asReplica, differential.Copied)
 	s.write(s.Holdfast)
 	w.waitSynced(s.T)
-	s.compareAll(asReplica)
+	origin := differential.Copied
+	if s.old.major >= 8 { // XGROUP SETID lowers an entries-read that exceeds entries-added
+		origin = differential.Propagated
+	}
+	s.compareAll(asReplica, origin)
 	s.Redis.MustDo(s, "REPLICAOF", "NO", "ONE")
 	s.Redis.MustDo(s, "SET", "own", "v")
 }
 
 // compareAll checks that the cluster and the server have the same data.
-func (s *versionTest) compareAll(what string) {
+func (s *versionTest) compareAll(what string, origin differential.Origin) {
 	s.Helper()
+	s.Origin = origin
 	for _, db := range []string{"0", "1", "2"} {
 		replies, diff := s.Compare(s, [][]string{{"SELECT", db}, {"KEYS", "*"}, {"DBSIZE"}})
 		if diff != "" {
+			s.Fatalf("%s, database %s: %s", what, db, diff)
+		}
+		if diff := s.DiffStreams(s, replies[1].Strings()...); diff != "" {
 			s.Fatalf("%s, database %s: %s", what, db, diff)
 		}
 		for _, key := range replies[1].Strings() {

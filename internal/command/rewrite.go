@@ -8,8 +8,9 @@ import (
 
 // RewriteNewer returns the commands to execute for a command that Redis or Valkey has replicated.
 // It drops the conditions of SET and MSETEX, because the command has already succeeded at the
-// source, and because Redis 8 accepts combinations of conditions that Holdfast rejects. Other
-// commands are returned unchanged.
+// source, and because Redis 8 accepts combinations of conditions that Holdfast rejects. It also
+// translates or drops stream commands and options that Holdfast lacks, if the result is the same.
+// Other commands are returned unchanged.
 func RewriteNewer(args [][]byte) [][][]byte {
 	switch strings.ToLower(string(args[0])) {
 	case "set": // SET key value [condition] [options]
@@ -23,7 +24,7 @@ func RewriteNewer(args [][]byte) [][][]byte {
 		}
 		return [][][]byte{slices.Concat(args[:2+2*n], withoutConditions(args[2+2*n:]))}
 	}
-	return [][][]byte{args}
+	return rewriteStream(args)
 }
 
 func withoutConditions(options [][]byte) (rest [][]byte) {

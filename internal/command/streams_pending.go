@@ -194,6 +194,7 @@ type claimOp struct {
 	relative   bool
 	retryCount int64 // negative if not given
 	lastID     collection.StreamID
+	imported   bool // the command comes from an import source or a primary cluster
 
 	// The options of XAUTOCLAIM.
 	start collection.StreamID
@@ -261,10 +262,11 @@ func (op *claimOp) parseOption(option, value []byte) (err error) {
 }
 
 // deliveryTime returns the delivery time of the claimed entries. As in Redis, a time that is
-// negative or in the future is replaced with now.
+// negative or in the future is replaced with now, unless the command is imported: the source's
+// clock may be ahead of cluster time.
 func (op *claimOp) deliveryTime(now int64) int64 {
 	switch {
-	case op.time < 0 || op.time > now:
+	case op.time < 0 || op.time > now && (op.relative || !op.imported):
 		return now
 	case op.relative:
 		return now - op.time
@@ -295,12 +297,25 @@ func (c *consumerEdit) dropPending(p collection.PendingEntry) {
 	c.DeletePending(c.group.Name, p.ID)
 }
 
+// isDelivery reports whether op is the form in which Redis replicates the delivery of the group's
+// next entry by XREADGROUP. Redis 7 does not replicate entries-read along with it, so the group's
+// lag would be wrong for good unless the delivery were counted.
+func (c *consumerEdit) isDelivery(op *claimOp) bool {
+	c.tx.Spend(3 * searchWork)
+	next := c.SearchAfter(c.group.LastID)
+	return len(op.ids) == 1 && op.ids[0] == op.lastID && op.retryCount == 1 && next < c.Len() && c.IDAt(next) == op.lastID
+}
+
 func xclaim(tx *store.Tx, op claimOp) resp.Value {
 	c, err := editConsumer(tx, op.key, op.group, op.consumer)
 	if err != nil {
 		return resp.Err(err)
 	}
+	op.imported = tx.Ownership().Replicating()
 	if c.group.LastID.Less(op.lastID) {
+		if op.imported && c.isDelivery(&op) {
+			c.group.EntriesRead = countersOf(&c.Stream, c.FirstID()).readThrough(&c.group, op.lastID)
+		}
 		c.group.LastID = op.lastID
 	}
 	var claimed []resp.Value

@@ -141,9 +141,9 @@ func (k *checker) events(ctx context.Context) {
 }
 
 // effectiveEvents returns the canonical form of a notify-keyspace-events value, which is "" if the
-// value produces no events. It drops the classes that Holdfast never publishes, such as streams.
+// value produces no events. It drops the classes that Holdfast never publishes, such as modules.
 func effectiveEvents(flags string) string {
-	const all = "g$lshzxe"
+	const all = "g$lshzxet"
 	flags = strings.Replace(flags, "A", all, 1)
 	selected := func(letters string) string {
 		return string(slices.DeleteFunc([]rune(letters), func(r rune) bool { return !strings.ContainsRune(flags, r) }))

@@ -66,7 +66,7 @@ func TestFindings(t *testing.T) {
 		{"copy fits", large, func(to *target) { to.MaxMemory, to.UsedMemory, to.Complete = 9, 9, true }, ""},
 		{"copy too large", "PING", func(to *target) { to.MaxMemory, to.UsedMemory, to.Complete = 8, 9, true }, "below the size"},
 		{"events differ", events + "xgE", nil, `notify-keyspace-events "Egx"`},
-		{"events equivalent", events + "AKE", func(to *target) { to.NotifyEvents = "Eezxhsl$gK" }, ""},
+		{"events equivalent", events + "AKE", func(to *target) { to.NotifyEvents = "Etezxhsl$gK" }, ""},
 		{"events without effect", events + "A", func(to *target) { to.NotifyEvents = "KE" }, ""},
 		{"clock ahead", "PING", func(to *target) { to.Now = skewed(10 * time.Minute) }, "2 s ahead of"},
 		{"clock behind", "PING", func(to *target) { to.Now = skewed(-10 * time.Minute) }, "2 s behind"},

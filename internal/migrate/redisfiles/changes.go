@@ -2,7 +2,6 @@ package redisfiles
 
 import (
 	"hash/maphash"
-	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
 )
@@ -32,8 +31,8 @@ func (c changes) record(args [][]byte) error {
 		spec, err := c.table.Lookup(args)
 		switch {
 		case err != nil:
-			if at := unknownKeyPos(args); at > 0 {
-				c.add(args[at])
+			if len(args) > 1 { // see handleUnsupported
+				c.add(args[1])
 			}
 		case spec.NamesAllKeys(args):
 			for _, at := range spec.KeysOf(nil, args) {
@@ -44,17 +43,4 @@ func (c changes) record(args [][]byte) error {
 		}
 	}
 	return nil
-}
-
-// unknownKeyPos returns the position of the key in an unsupported command such as XADD, or 0 if
-// there is none.
-func unknownKeyPos(args [][]byte) int {
-	at := 1
-	if strings.EqualFold(string(args[0]), "xgroup") {
-		at = 2
-	}
-	if len(args) <= at {
-		return 0
-	}
-	return at
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/migrate/redisfiles"
+	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -62,6 +63,11 @@ func readUntil(ctx context.Context, path string) (list []string, warnings int, e
 			if err != nil {
 				return err
 			}
+			if in.Kind() == rdb.StreamKind {
+				text, err := describeStream(in)
+				list = append(list, fmt.Sprint(r.DB, " ", string(r.Key), " ", text))
+				return err
+			}
 			var elements []string
 			for e := range in.Elements() {
 				elements = append(elements, string(e.Name)+string(e.Value))
@@ -75,6 +81,30 @@ func readUntil(ctx context.Context, path string) (list []string, warnings int, e
 	}
 	slices.Sort(list)
 	return list, len(data.Warnings()), nil
+}
+
+// describeStream returns a stream's IDs and groups, formatted like "[1-1 g:1 1-1@5]".
+func describeStream(in *rdb.Reader) (string, error) {
+	s := collection.StreamOf(collection.Body{}, 0)
+	if err := in.LoadStream(&s, 1<<20, func(int64) error { return nil }); err != nil {
+		return "", err
+	}
+	var parts []string
+	for e := range s.From(0) {
+		parts = append(parts, e.ID.String())
+	}
+	for g := range s.Groups() {
+		parts = append(parts, fmt.Sprintf("%s:%d", g.Name, g.EntriesRead))
+		for p := range s.PendingFrom(g.Name, collection.StreamID{}) {
+			parts = append(parts, fmt.Sprintf("%v@%d", p.ID, p.DeliveryTime))
+		}
+		for c := range s.Consumers(g.Name) {
+			if c.SeenTime < 1e12 {
+				return "", fmt.Errorf("consumer %s was last seen at %d", c.Name, c.SeenTime)
+			}
+		}
+	}
+	return fmt.Sprint(parts), nil
 }
 
 // The records reflect the state after all AOF commands.
@@ -92,7 +122,22 @@ func TestAOFCommandsAreReplayed(t *testing.T) {
 		"scripts":      {commands("EVAL return(redis.call('incr',KEYS[1])) 1 n"), []string{"0 n 0 [1]"}},
 		"streams": {
 			commands("XADD s 1-1 f v", "RENAME s t", "XADD gone 1-1 f v", "DEL gone", "XGROUP CREATE other g 0 MKSTREAM", "JSON.SET j $ 1", "PUBLISH c m"),
-			[]string{"stream", "stream", `value written by unsupported command "JSON.SET"`},
+			[]string{"0 other [g:-1]", "0 t [1-1]", `value written by unsupported command "JSON.SET"`},
+		},
+		"deliveries": {
+			commands("XADD s 1-1 f v", "XADD s 2-1 f v", "XADD s 3-1 f v", "XGROUP CREATE s g 0",
+				"XCLAIM s g c 0 1-1 TIME 1700000000000 RETRYCOUNT 1 FORCE JUSTID LASTID 1-1",
+				"XCLAIM s g c 0 2-1 TIME 4102444800123 RETRYCOUNT 1 FORCE JUSTID LASTID 2-1", "XTRIM s MINID = 3-1 LIMIT 1"),
+			[]string{"0 s [3-1 g:2 1-1@1700000000000 2-1@4102444800123]"},
+		},
+		"new stream commands": {
+			commands("XADD s 1-1 f v", "XADD s IDMP p m 2-1 f v", "XADD s IDMP p m * f v", "XADD s IDMPAUTO p ACKED 3-1 f v",
+				"XADD s NOMKSTREAM KEEPREF MAXLEN = 3 LIMIT 1 4-1 LIMIT v", "XDELEX s KEEPREF IDS 1 3-1", "XCFGSET s IDMP-MAXSIZE 5",
+				"XTRIM a MAXLEN 1 DELREF", "XDELEX b IDS 1 1-1 ACKED", "XNACK c g FAIL IDS 1 1-1"),
+			[]string{
+				"0 s [2-1 4-1]", `value written by unsupported command "XDELEX"`, `value written by unsupported command "XNACK"`,
+				`value written by unsupported command "XTRIM...DELREF"`,
+			},
 		},
 		"impossible": {commands("RPUSH l a", "INCR l"), []string{"0 l 0 [a]", `command "INCR" that cannot be replayed`}},
 		"new commands": {
@@ -228,10 +273,11 @@ func TestBaseFilesAreRead(t *testing.T) {
 		"moved.aof":  base + commands("SELECT 0", "MOVE number 3", "SWAPDB 0 3", "FUNCTION FLUSH"),
 		"script.aof": base + commands("SELECT 3", "EVAL return(redis.call('append','other','x')) 0"),
 	})
+	const stream = "stream [1-1 2-1 g:1 1-1@1798068197571]"
 	for name, want := range map[string][]string{
-		"moved.aof":      {"0 number 0 [12345]", "3 list 0 [a b 3 -70000]", "3 later 4102444800123 [v]", "0 other 0 [db]", "stream"},
-		"script.aof":     {"0 number 0 [12345]", "3 other 0 [dbx]", "stream"},
-		"dump.rdb":       {"0 number 0 [12345]", "0 list 0 [a b 3 -70000]", "0 later 4102444800123 [v]", "3 other 0 [db]", "stream"},
+		"moved.aof":      {"0 number 0 [12345]", "3 list 0 [a b 3 -70000]", "3 later 4102444800123 [v]", "0 other 0 [db]", "3 " + stream},
+		"script.aof":     {"0 number 0 [12345]", "3 other 0 [dbx]", "0 " + stream},
+		"dump.rdb":       {"0 number 0 [12345]", "0 list 0 [a b 3 -70000]", "0 later 4102444800123 [v]", "3 other 0 [db]", "0 " + stream},
 		"appendonly.aof": {"0 number 0 [12346]", "0 list 0 [a b 3 -70000 c]", "0 later 4102444800123 [v]", "3 other 0 [db]"},
 	} {
 		got, _, err := read(t, filepath.Join(dir, name))

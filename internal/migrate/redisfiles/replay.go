@@ -2,7 +2,6 @@ package redisfiles
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -11,7 +10,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -20,14 +18,11 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/ownership"
 )
 
 // databases is the number of databases that an AOF may use.
 const databases = 256
-
-// replayTime is the time, in ms, at which all commands execute. As in Redis, no keys expire during
-// the replay, because the AOF records their deletion explicitly.
-const replayTime = 1
 
 // replay holds the state produced by replaying an AOF. Keys that have not been modified since the
 // last rewrite stay on disk.
@@ -95,8 +90,11 @@ func replayParts(ctx context.Context, parts []part) (*Data, error) {
 		return nil, err
 	}
 	p := &replay{parts: parts, changed: newChanges(table), table: table, store: store.New(databases), lost: "lost " + rand.Text() + " ", failed: map[string]int{}}
-	p.store.Update(replayTime, 0, func(tx *store.Tx) {
+	// All commands execute at the current time, which stream consumers and the relative TTLs of
+	// Redis 6 need. As in Redis, no keys expire, because the AOF records their deletion explicitly.
+	p.store.Update(clock.System{}.WallMilli(), 0, func(tx *store.Tx) {
 		tx.Begin(0)
+		tx.SetOwnership(&ownership.State{Phase: ownership.Syncing})
 		tx.ChangeSystem(func(s *store.System) {
 			s.Settings = store.Settings{Databases: databases, MaxEntryBytes: maxValue, MaxBulkBytes: maxValue}
 			s.Level = math.MaxInt // there are no peers, so every command is available
@@ -231,10 +229,15 @@ func (p *replay) load(r *rdb.Record) error {
 		p.markLost(r.Key, r.Unsupported)
 		return nil
 	}
-	return r.Commands(maxValue, func(args [][]byte) error {
+	err := r.Commands(maxValue, func(args [][]byte) error {
 		p.apply(args)
 		return nil
 	})
+	if what := rdb.AsUnsupported(err); what != "" {
+		p.markLost(r.Key, what)
+		return nil
+	}
+	return err
 }
 
 var errDatabase = fmt.Errorf("only database indexes below %d are supported", databases)
@@ -268,24 +271,9 @@ func (p *replay) run(args [][]byte) error {
 		return nil
 	}
 	for _, args := range command.RewriteNewer(args) {
-		p.apply(withAbsoluteTTL(args))
+		p.apply(args)
 	}
 	return nil
-}
-
-// withAbsoluteTTL converts the relative TTL of a RESTORE command, as logged before Redis 7.0, to an
-// absolute expire time by adding the current time.
-func withAbsoluteTTL(args [][]byte) [][]byte {
-	if len(args) < 4 || !strings.EqualFold(string(args[0]), "restore") {
-		return args
-	}
-	ttl, err := strconv.ParseInt(string(args[2]), 10, 64)
-	until := []byte("ABSTTL")
-	if err != nil || ttl <= 0 || slices.ContainsFunc(args[4:], func(o []byte) bool { return bytes.EqualFold(o, until) }) {
-		return args
-	}
-	end := strconv.AppendInt(nil, clock.System{}.WallMilli()+ttl, 10)
-	return slices.Concat(args[:2], [][]byte{end}, args[3:], [][]byte{until})
 }
 
 // unlimitedWork is a work budget that no command can exceed. No limit is needed, because Redis has
@@ -301,7 +289,7 @@ func (p *replay) apply(args [][]byte) {
 	failed := spec.Do.Check(args) != nil
 	if !failed {
 		c := command.Call{Spec: spec, DB: p.db, Args: args}
-		p.store.Update(replayTime, 0, func(tx *store.Tx) {
+		p.store.Update(0, 0, func(tx *store.Tx) {
 			tx.Spend(-unlimitedWork)
 			failed = c.Write(tx, command.NopObserver{}).IsError()
 		})
@@ -311,20 +299,17 @@ func (p *replay) apply(args [][]byte) {
 	}
 }
 
-// handleUnsupported marks the key of an unsupported command as lost.
+// handleUnsupported marks the key of an unsupported command as lost. It assumes that the key is the
+// first argument.
 func (p *replay) handleUnsupported(args [][]byte) {
 	const maxName = 32 // maximum length of a reported command name
 	name := strings.ToUpper(string(args[0][:min(len(args[0]), maxName)]))
-	reason := fmt.Sprintf("value written by unsupported command %q", name)
-	if strings.HasPrefix(name, "X") {
-		reason = "stream"
-	}
-	switch at := unknownKeyPos(args); {
+	switch {
 	case name == "PUBLISH", name == "SPUBLISH":
-	case at == 0:
+	case len(args) < 2:
 		p.failed[name]++
 	default:
-		p.markLost(args[at], reason)
+		p.markLost(args[1], fmt.Sprintf("value written by unsupported command %q", name))
 	}
 }
 
@@ -365,15 +350,16 @@ func (p *replay) unmodifiedRecords(ctx context.Context, do func(r *rdb.Record) e
 func (p *replay) replayedRecords(ctx context.Context, do func(r *rdb.Record) error) error {
 	const batchSize = 100
 	var batch []rdb.Record
-	p.store.View(replayTime, 0, func(r *store.Reader) {
+	p.store.View(0, 0, func(r *store.Reader) {
 		for _, code := range r.Scripts().All(store.ScriptLibrary) {
 			batch = append(batch, rdb.Record{Library: []byte(code)})
 		}
 	})
 	for db := range databases {
 		for cursor := uint64(0); ; {
-			p.store.View(replayTime, db, func(r *store.Reader) {
-				cursor = r.Scan(cursor, batchSize, func(e *store.Entry) { batch = append(batch, p.record(r, e)) })
+			p.store.Update(0, 0, func(tx *store.Tx) { // a View would hide the expired keys
+				tx.Begin(db)
+				cursor = tx.Scan(cursor, batchSize, func(e *store.Entry) { batch = append(batch, p.record(&tx.Reader, e)) })
 			})
 			for i := range batch {
 				if err := errors.Join(ctx.Err(), do(&batch[i])); err != nil {

@@ -46,6 +46,20 @@ func TestExpensiveCommandsAreAppliedOnce(t *testing.T) {
 	c.checkHalts("DB index")
 }
 
+// P1: A primary cluster sends a new stream as one RESTORE, which may exceed max-entry-bytes. The
+// standby applies it without a full sync.
+func TestStandbyAppliesLargeStream(t *testing.T) {
+	t.Parallel()
+	addr, _ := startPrimary(t, t.TempDir())
+	fillCollections(t, addr)
+	c := following(t, ownership.Holdfast, addr)
+	run(t, addr, "COPY stream copy", "XREADGROUP GROUP g d COUNT 5 STREAMS copy >", "XADD copy MAXLEN 3 * f v")
+	c.checkEqual()
+	if syncs := info(t, addr, "sync_full"); syncs != "1" {
+		t.Errorf("%s full syncs, want 1", syncs)
+	}
+}
+
 // setKeys sets n keys to values of the given size in one transaction.
 func setKeys(t *testing.T, addr string, n, size int, fill string) {
 	t.Helper()

@@ -125,6 +125,8 @@ func (r *Replicator) commands(rec *rdb.Record, fn func(e command.Effect) error) 
 		return unsupported("string or element larger than max-entry-bytes")
 	case errors.Is(err, rdb.ErrFormat):
 		return unsupported("malformed value")
+	case rdb.AsUnsupported(err) != "":
+		return unsupported(err.Error())
 	}
 	return err
 }

@@ -44,6 +44,27 @@ func TestKeysAreCopiedAndUpdated(t *testing.T) {
 	}
 }
 
+// P1: Streams follow the commands into which Redis translates approximate trimming and deliveries.
+// entries-read follows too, although it does not on a Redis 7 replica.
+func TestStreamsAreUpdated(t *testing.T) {
+	t.Parallel()
+	addr := testkit.StartRedis(t, "--stream-node-max-entries", "3").Addr()
+	c := following(t, ownership.Redis, addr)
+	for _, trim := range []string{"MAXLEN ~ 4", "MINID ~ 17", "MAXLEN ~ 0 LIMIT 4", "MINID ~ 99 LIMIT 7", "MINID ~ 99"} {
+		run(t, addr, "DEL s", "XGROUP CREATE s g 0 MKSTREAM")
+		for i := range 20 {
+			run(t, addr, fmt.Sprintf("XADD s %d-* f v", i+1))
+		}
+		run(t, addr, "XREADGROUP GROUP g a COUNT 9 STREAMS s >", "XDEL s 4-0 12-0", "XTRIM s "+trim)
+		c.checkEqual()
+		run(t, addr, "XADD s "+trim+" * f v", "XAUTOCLAIM s g a 0 0 COUNT 2", "XACK s g 9-0")
+		c.checkEqual()
+	}
+	if syncs := info(t, addr, "sync_full"); syncs != "1" {
+		t.Errorf("%s full syncs, want 1", syncs)
+	}
+}
+
 // P1: A scan deletes a key that has expired on the source, although reads here already hide it.
 func TestScanDeletesExpiredKeys(t *testing.T) {
 	t.Parallel()
@@ -108,13 +129,15 @@ func TestRedisClusterIsScanned(t *testing.T) {
 func fillCollections(t *testing.T, addr string) {
 	t.Helper()
 	conn := testkit.MustDial(t, addr)
-	for _, add := range []string{"'HSET', 'hash', i, v", "'SADD', 'set', v", "'ZADD', 'zset', i, v", "'RPUSH', 'list', v"} {
+	for _, add := range []string{"'HSET', 'hash', i, v", "'SADD', 'set', v", "'ZADD', 'zset', i, v", "'RPUSH', 'list', v", "'XADD', 'stream', i .. '-1', 'f', v"} {
 		for part := range 3 {
 			script := "for i = ARGV[1] * 500, ARGV[1] * 500 + 499 do local v = i .. string.rep('x', 2000) redis.call(" + add + ") end"
 			conn.MustDo(t, "EVAL", script, "0", fmt.Sprint(part))
 		}
 	}
-	for _, key := range []string{"hash", "set", "zset", "list"} {
+	// Some of the pending entries have no entry.
+	run(t, addr, "XGROUP CREATE stream g 0", "XREADGROUP GROUP g c COUNT 1400 STREAMS stream >", "XTRIM stream MINID 10", "XDEL stream 700-1")
+	for _, key := range []string{"hash", "set", "zset", "list", "stream"} {
 		conn.MustDo(t, "PEXPIREAT", key, expireTime)
 	}
 }
@@ -141,8 +164,8 @@ func TestLargeCollectionsAreCopiedInParts(t *testing.T) {
 			}
 			c.start(kind, addr)
 			c.checkEqual()
-			if keys := c.store.Import().Keys; keys != 4 {
-				t.Errorf("%d keys were counted, want 4", keys)
+			if keys := c.store.Import().Keys; keys != 5 {
+				t.Errorf("%d keys were counted, want 5", keys)
 			}
 		})
 	}
@@ -155,7 +178,8 @@ func TestUnsupportedDataIsListedAndHaltsReplication(t *testing.T) {
 			t.Parallel()
 			addr := testkit.StartRedis(t, "--databases", "20", "--rdbcompression", "no").Addr()
 			c, long := following(t, kind, addr), strings.Repeat("x", 1<<20)
-			run(t, addr, "XADD a * f v", "XADD b * f v", "SADD long 1"+long+" 2"+long, "SELECT 17", "SET k v")
+			run(t, addr, "PFADD h a", "PFDEBUG TODENSE h") // the first thing that a PSYNC source sends
+			run(t, addr, "XGROUP CREATE a "+long[:513]+" 0 MKSTREAM", "COPY a b", "SADD long 1"+long+" 2"+long, "SELECT 17", "SET k v")
 			err := c.Survey(t.Context(), ownership.Peer{Kind: kind, Addr: addr})
 			for _, want := range []string{"2 × stream", "1 × string or element larger than max-entry-bytes", "1 × key in a database"} {
 				if !errors.Is(err, replicator.ErrUnsupported) || !strings.Contains(err.Error(), want) {

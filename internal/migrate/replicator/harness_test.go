@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/migrate/replicator"
+	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -270,6 +271,9 @@ func describe(payload []byte, expireTime int64) string {
 	if err != nil {
 		return err.Error()
 	}
+	if r.Kind() == rdb.StreamKind {
+		return fmt.Sprint(describeStream(r), ":", expireTime/60_000)
+	}
 	var elements []string
 	for e := range r.Elements() {
 		elements = append(elements, fmt.Sprint(string(e.Name), " ", string(e.Value), " ", e.Score, e.ExpireTime))
@@ -278,6 +282,21 @@ func describe(payload []byte, expireTime int64) string {
 		slices.Sort(elements)
 	}
 	return fmt.Sprintf("%d:%d:%.4x:%d", r.Kind(), len(elements), sha256.Sum256([]byte(strings.Join(elements, "\n"))), expireTime/60_000)
+}
+
+// describeStream returns the length of a stream and a hash of all but the times of its consumers.
+func describeStream(r *rdb.Reader) string {
+	s := collection.StreamOf(collection.Body{}, 0)
+	if err := r.LoadStream(&s, 1<<30, func(int64) error { return nil }); err != nil {
+		return err.Error()
+	}
+	timeless := collection.StreamOf(s.Body(), 0)
+	for g := range s.Groups() {
+		for c := range s.Consumers(g.Name) {
+			timeless.SetConsumer(g.Name, collection.Consumer{Name: c.Name})
+		}
+	}
+	return fmt.Sprintf("stream:%d:%.4x", s.Len(), sha256.Sum256(rdb.StreamPayload(&timeless, 0)))
 }
 
 // run executes commands on a new connection. Arguments are separated by spaces.

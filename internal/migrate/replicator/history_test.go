@@ -178,8 +178,8 @@ func TestStandbyHaltsOnlyIfPrimaryLostWrites(t *testing.T) {
 	run(t, addr, "DEL stale", "HPEXPIREAT hash "+expireTime+" FIELDS 3 1 700 1499")
 	c.repoint(addr)
 	c.checkEqual()
-	if keys := c.store.Import().Keys; keys != 4 {
-		t.Errorf("%d keys were copied, want 4", keys)
+	if keys := c.store.Import().Keys; keys != 5 {
+		t.Errorf("%d keys were copied, want 5", keys)
 	}
 	c.awaitMark()
 	want := c.keys()
