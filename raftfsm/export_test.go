@@ -22,7 +22,7 @@ var (
 	SpecSub    = container("config", write("put", applySet))
 	// FIELDS key time name …: sets hash fields that expire at the given time.
 	SpecFields = write("fields", applyFields)
-	SpecTake   = &command.Spec{Name: "take", Do: command.Handler{Route: command.RouteWrite, Apply: applyDel, Wait: waitForNothing}}
+	SpecTake   = &command.Spec{Name: "take", Arity: 2, Do: command.Handler{Route: command.RouteWrite, Check: acceptAll, Apply: applyDel, Wait: waitForKey}}
 	SpecGet    = &command.Spec{Name: "get", Do: command.Handler{Route: command.RouteRead, Read: readGet}}
 	SpecLen    = &command.Spec{Name: "dbsize", Do: command.Handler{Route: command.RouteRead, Read: readLen}}
 	SpecBad    = &command.Spec{Name: "badread", Do: command.Handler{Route: command.RouteRead, Read: readBoom}}
@@ -62,7 +62,9 @@ func applySet(tx *store.Tx, args [][]byte) resp.Value {
 
 func applyDel(tx *store.Tx, args [][]byte) resp.Value { return resp.Flag(tx.Delete(args[1])) }
 
-func waitForNothing([][]byte) command.Wait { return command.Wait{} }
+func acceptAll([][]byte) error { return nil }
+
+func waitForKey(args [][]byte) command.Wait { return command.Wait{Keys: args[1:]} }
 
 func applyIncr(tx *store.Tx, args [][]byte) resp.Value {
 	n := int64(0)

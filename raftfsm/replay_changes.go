@@ -263,7 +263,7 @@ func (t *changeTracker) harmless(c *command.Call, k *pastKey, flags command.KeyF
 		e := tx.Peek(name)
 		switch {
 		case e == nil, reply.IsError() && resp.Error(reply.Bytes()) != resp.ErrBusyKey:
-		case !slices.ContainsFunc(tx.Events()[first:], isWrite) && sameContents(before.Value, e.Value()):
+		case !slices.ContainsFunc(tx.Events()[first:], isWrite):
 			ok = !wrote // a SETNX that succeeded only because of the mistake has replaced the key
 		case !shortened(before.ExpireTime, e.ExpireTime()) && t.preserves(before.Value, e.Value(), flags):
 			ok, k.amended = true, &store.Record{DB: k.DB, Key: k.Key, Value: e.Value(), ExpireTime: e.ExpireTime(), Version: k.Version}
@@ -275,12 +275,6 @@ func (t *changeTracker) harmless(c *command.Call, k *pastKey, flags command.KeyF
 // shortened reports whether the second expire time is earlier than the first. 0 means never.
 func shortened(before, after int64) bool { return after != 0 && (before == 0 || after < before) }
 
-// sameContents reports whether a command is known to have left a value unchanged. The absence of
-// events is no proof, because changes to consumer groups, such as XACK, have none.
-func sameContents(before, after store.Value) bool {
-	return before.Body().Tree == after.Body().Tree && bytes.Equal(before.Bytes(), after.Bytes())
-}
-
 // maxComparedFields limits the cost of comparing hashes. Changing a larger hash is never harmless,
 // unless the command can only insert.
 const maxComparedFields = 1024
@@ -291,7 +285,7 @@ func (t *changeTracker) preserves(before, after store.Value, flags command.KeyFl
 	switch {
 	case before.Type() != after.Type():
 		return false
-	case sameContents(before, after):
+	case before.Body().Tree == after.Body().Tree && bytes.Equal(before.Bytes(), after.Bytes()):
 		return true
 	case before.Type() == store.TypeString:
 		return false

@@ -196,7 +196,7 @@ func TestCommandSequencesWithholdKeys(t *testing.T) {
 func TestRestoredKeysKeepHarmlessChanges(t *testing.T) {
 	r := newLaterRig(t)
 	got := restoreSnapshot(t, r.replay(r.calls("pexpireat s 95000; flushall; hpexpireat h 99000 fields 1 f")...)).expireTimes()
-	if want := "g, h f 99000, l, l2 90000, p, p2, s 95000, s2, t, t2 90000, z 90000"; got != want {
+	if want := "g, h f 99000, l, l2 90000, p, p2, s 95000, s2, t, t2 90000, x, z 90000"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -41,7 +41,7 @@ func (w *Waiters) Changed(_ int64, events []store.Event) {
 		if events[i].Class == store.ClassFlushed {
 			woken = slices.AppendSeq(woken, maps.Values(w.mu.reads))
 			w.mu.reads = nil
-		} else if set := w.mu.reads[key]; set != nil {
+		} else if set := w.mu.reads[key]; set != nil && events[i].Class != store.ClassGroup {
 			woken = append(woken, set)
 			delete(w.mu.reads, key)
 		}

@@ -34,6 +34,9 @@ const (
 	ClassShardMessage
 	ClassEvicted // e
 	ClassStream  // t
+	// ClassGroup signals a change to a consumer group, such as XACK, for which Redis has no
+	// notification. Clients cannot subscribe to it, and it unblocks no one.
+	ClassGroup
 )
 
 // ExpiredKey identifies a key that is awaiting cleanup because it has expired or contains expired

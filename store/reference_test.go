@@ -65,8 +65,9 @@ func (m *model) touch(db int, key string, now int64) (modelKey, bool) {
 	if earliest := k.elements.nextExpiry(); earliest == 0 || earliest > now {
 		return k, ok
 	}
-	m.events = append(m.events, store.Event{Class: store.ClassHash, Name: "hexpired", DB: db, Key: key})
 	left, live := k.at(now)
+	expired := len(k.elements) - len(left.elements)
+	m.events = append(m.events, store.Event{Class: store.ClassHash, Name: "hexpired", DB: db, Key: key, Number: uint64(expired)})
 	if live {
 		m.put(db, key, left)
 		return left, true

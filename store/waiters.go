@@ -247,6 +247,9 @@ func (s *Store) ReadyKeys(events []Event) (ready []WaitKey, work int64) {
 	}
 	for i := range events {
 		e := &events[i]
+		if e.Class == ClassGroup {
+			continue
+		}
 		if e.Class != ClassFlushed {
 			add(WaitKey{DB: e.DB, Type: TypeStream, Key: e.Key})
 			add(WaitKey{DB: e.DB, Type: s.typeAt(e.DB, e.Key), Key: e.Key})

@@ -244,7 +244,7 @@ func (m *memory) Applied(*command.Call, []store.Event) {}
 
 func (m *memory) update(fn func(tx *store.Tx)) {
 	for _, e := range m.store.Update(m.now, uint64(m.now), fn) {
-		if e.Class != store.ClassFlushed { // not visible to clients
+		if e.Class&(store.ClassFlushed|store.ClassGroup) == 0 { // not visible to clients
 			m.events = append(m.events, e.Name+"("+e.Key+")")
 		}
 	}

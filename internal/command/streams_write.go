@@ -56,7 +56,8 @@ func editStream(tx *store.Tx, key []byte) (streamEdit, error) {
 	return streamEdit{Stream: tx.Edit(e).Stream(), tx: tx, key: key, e: e}, err
 }
 
-// store stores the stream, creating the key if necessary, and records the events.
+// store stores the stream, creating the key if necessary, and records the events. Without any, it
+// records a ClassGroup event.
 func (s *streamEdit) store(events ...string) {
 	if v := store.CollectionValue(store.TypeStream, s.Body()); s.e != nil {
 		s.tx.Replace(s.e, v)
@@ -65,6 +66,9 @@ func (s *streamEdit) store(events ...string) {
 	}
 	for _, event := range events {
 		s.tx.Notify(store.ClassStream, event, s.key)
+	}
+	if len(events) == 0 {
+		s.tx.Notify(store.ClassGroup, "group", s.key)
 	}
 }
 

@@ -221,7 +221,8 @@ These are the differences:
 - A blocked XREAD reads the stream again after it has changed, so it may return several new entries
   at once, and does not return an entry that was removed in the meantime. A blocked XREADGROUP is
   served before any later command, as in Redis.
-- Changing a consumer group, as XREADGROUP and XACK do, aborts transactions that WATCH the stream.
+- Changing a consumer group, as XREADGROUP and XACK do, aborts transactions that WATCH the stream
+  and invalidates it in client-side caches.
 - NOGROUP errors abbreviate key names that are longer than 8 bytes.
 `
 
