@@ -40,8 +40,8 @@ type load struct {
 	hist     *hdrhistogram.Histogram // latency in µs
 	done     int64                   // commands completed while recording
 	record   bool
-	// fresh, if not nil, appends the next batch and replaces batches.
-	fresh func(b []byte) []byte
+	// fresh, if not nil, replaces batches. It builds the next batch of c in c.batch.
+	fresh func(c *conn) []byte
 	open  bool  // batches are sent on a schedule rather than after each reply
 	idle  []int // if open, the connections that have no batch in flight
 }
@@ -65,12 +65,16 @@ func newLoad(addr string, tlsConfig *tls.Config, o op, c cell, opts options) (*l
 		buf: make([]byte, readBytes), hist: hdrhistogram.New(1, time.Minute.Microseconds(), 3),
 	}
 	if o.newKeys {
-		l.fresh = func(b []byte) []byte {
+		l.fresh = func(conn *conn) []byte {
+			b := conn.batch[:0]
 			for range c.pipeline {
 				b = o.build(b, keyName(opts.keys+rand.IntN(1<<40)), "") //nolint:gosec // not security-sensitive
 			}
 			return b
 		}
+	}
+	if o.acknowledge != nil {
+		l.consume(o, c.pipeline, strings.Repeat("v", opts.size))
 	}
 	if o.perCommand != nil {
 		l.replies *= 2
@@ -256,7 +260,7 @@ func (l *load) sendNext(i int, now time.Duration) error {
 	c.out, c.sent = l.batches[c.next], now
 	c.next = (c.next + 1) % len(l.batches)
 	if l.fresh != nil {
-		c.batch = l.fresh(c.batch[:0])
+		c.batch = l.fresh(c)
 		c.out = c.batch
 	}
 	return l.flush(i)

@@ -4,9 +4,9 @@
 // redis-server or valkey-server on the PATH.
 //
 // Each section of docs/performance.md has a subcommand that measures it and prints its tables:
-// throughput, latency, memory, connections, failover, partition, expiry and churn. Several can be
-// joined with commas, and "all" stands for all but churn. With -save, the results replace those in
-// docs/benchmarks, and the tables and charts of the documentation are regenerated:
+// throughput, latency, memory, connections, streams, failover, partition, expiry and churn. Several
+// can be joined with commas, and "all" stands for all but churn. With -save, the results replace
+// those in docs/benchmarks, and the tables and charts of the documentation are regenerated:
 //
 //	go run ./integration/bench memory,expiry -binary bin/holdfast
 //	go run ./integration/bench all -save
@@ -62,7 +62,8 @@ type options struct {
 	path     string        // Holdfast binary; empty to build the current code
 	profile  string
 
-	subscribers int // number of subscribers in the PUBLISH benchmark
+	subscribers int      // number of subscribers in the PUBLISH benchmark
+	streams     []stream // streams to create and whose workloads to support
 	// only limits some of the systems to the listed commands.
 	only map[string][]string
 }

@@ -4,6 +4,7 @@ package main
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -60,7 +61,10 @@ func fill(sys system, opts options) error {
 			return err
 		}
 	}
-	return nil
+	for _, s := range opts.streams {
+		err = errors.Join(err, s.fill(client, value))
+	}
+	return err
 }
 
 // measures reports whether any cell has the named command.

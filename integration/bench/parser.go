@@ -18,7 +18,13 @@ type parser struct {
 	complete int    // number of complete replies
 	line     []byte // partial line carried over from the previous read
 	skip     int    // bytes remaining in the current bulk string, including CRLF
-	elements int    // elements remaining in the current array
+	elements int    // elements remaining in the current array, including nested arrays
+
+	// If entries is set, every array must be a reply of XREADGROUP with one entry. The parser then
+	// appends the entry's ID to ids, followed by CRLF.
+	entries bool
+	ids     []byte
+	ended   int // elements of the current reply that have ended
 }
 
 // feed parses the next chunk of the stream.
@@ -26,6 +32,9 @@ func (p *parser) feed(b []byte) error {
 	for len(b) > 0 {
 		if p.skip > 0 {
 			n := min(p.skip, len(b))
+			if p.entries && p.ended == 1 { // the ID follows the key
+				p.ids = append(p.ids, b[:n]...)
+			}
 			p.skip -= n
 			b = b[n:]
 			if p.skip == 0 {
@@ -59,8 +68,9 @@ func (p *parser) end() {
 	if p.elements > 0 {
 		p.elements--
 	}
-	if p.elements == 0 {
+	if p.ended++; p.elements == 0 {
 		p.complete++
+		p.ended = 0
 	}
 }
 
@@ -73,12 +83,12 @@ func (p *parser) head(line []byte) error {
 	case '+', ':':
 		p.end()
 		return nil
-	case '*': // none of the measured commands returns nested arrays
+	case '*':
 		n, err := strconv.Atoi(string(line[1:]))
-		if err != nil || n < 1 || p.elements > 0 {
+		if err != nil || n < 1 || p.elements > 0 && !p.entries {
 			return fmt.Errorf("unexpected reply %q", line)
 		}
-		p.elements = n
+		p.elements = max(p.elements-1, 0) + n
 		return nil
 	case '$':
 		n, err := strconv.Atoi(string(line[1:]))

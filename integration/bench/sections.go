@@ -33,6 +33,7 @@ func sections() []section {
 		{"latency", time.Second, 0, measureLatency},
 		{"memory", 0, 0, measureMemory},
 		{"connections", 10 * time.Second, 0, measureConnections},
+		{"streams", time.Second, 3, measureStreams},
 		{"failover", 0, 5, measureFailover},
 		{"partition", 10 * time.Second, 0, measurePartition},
 		{"expiry", 2 * time.Minute, 0, measureExpiry},
@@ -79,7 +80,7 @@ func parseSections(args []string, progress io.Writer) (chosen []section, o secti
 	flags.SetOutput(progress)
 	flags.StringVar(&o.path, "binary", "", "Holdfast binary to measure (default: build the current code)")
 	flags.DurationVar(&o.duration, "duration", 0, "duration of each measurement (default: depends on the section)")
-	flags.IntVar(&o.rounds, "rounds", 0, "number of measurements per system for throughput (default 3) and failover (default 5)")
+	flags.IntVar(&o.rounds, "rounds", 0, "number of measurements per system for throughput and streams (default 3) and failover (default 5)")
 	flags.Float64Var(&o.scale, "scale", 1, "factor for the numbers of keys and idle connections; below 1, the results are marked as provisional")
 	flags.BoolVar(&o.save, "save", false, "save the results in docs/benchmarks and regenerate the tables and charts")
 	if err := flags.Parse(args[1:]); err != nil {
@@ -142,18 +143,24 @@ func measureThroughput(o sectionOptions) (r page.Results, err error) {
 	opts := o.load(cells(opNames(), []int{poolSize}, []int{1, 16}))
 	opts.systems = append(comparedNames(), always, wait, withStandby)
 	opts.only = map[string][]string{always: {"SET"}, wait: {"SET"}, withStandby: {"SET", "ZADD"}}
-	all, err := measureRounds(opts, o.progress)
+	r.Throughput, err = throughputRows(opts, o.progress)
+	return r, err
+}
+
+// throughputRows measures the cells of opts, and returns a row for each cell and system.
+func throughputRows(opts options, progress io.Writer) (rows []page.Throughput, err error) {
+	all, err := measureRounds(opts, progress)
 	if err != nil {
-		return r, err
+		return nil, err
 	}
 	for _, c := range opts.cells {
 		for _, name := range opts.systems {
 			if row, ok := throughputRow(all, name, c); ok {
-				r.Throughput = append(r.Throughput, row)
+				rows = append(rows, row)
 			}
 		}
 	}
-	return r, nil
+	return rows, nil
 }
 
 // throughputRow summarizes the rounds of a system for cell c. It returns false if there are none.

@@ -121,6 +121,41 @@ func TestLargeSetKeepsGrowing(t *testing.T) {
 	}
 }
 
+// The consumer workload acknowledges the entries that it reads, and keeps both the stream and the
+// group's backlog at their initial lengths.
+func TestConsumersKeepUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	s := stream{shortStream}
+	c := cell{s.ops()[0].name, 2, 4}
+	opts := options{size: 1, keys: 10, streams: []stream{s}}
+	sys := system{addr: testkit.StartRedis(t).Addr()}
+	if err := fill(sys, opts); err != nil {
+		t.Fatal(err)
+	}
+	l, err := sys.load(s.ops()[0], c, opts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(l.close)
+	for l.done < 2*shortStream {
+		if err := l.run(time.Millisecond, true); err != nil {
+			t.Fatal(err)
+		}
+	}
+	client := testkit.MustDial(t, sys.addr)
+	group := client.MustDo(t, "XINFO", "GROUPS", s.key()).Elems[0].Map()
+	length, inFlight := client.MustDo(t, "XLEN", s.key()).Int(), int64(c.connections*c.pipeline)
+	if group["pending"].Int() > inFlight || length > shortStream*3/2 {
+		t.Errorf("the stream has %d entries and the group %v", length, group)
+	}
+	backlog := client.MustDo(t, "XRANGE", s.key(), "("+string(group["last-delivered-id"].Text), "+")
+	if n := int64(len(backlog.Elems)) - shortStream/2; n < -inFlight || n > inFlight {
+		t.Errorf("the backlog has changed by %d entries", n)
+	}
+}
+
 // The sections that measure single processes run to completion and print their tables.
 func TestMemorySectionsRun(t *testing.T) {
 	if testing.Short() {

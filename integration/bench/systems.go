@@ -92,6 +92,8 @@ type op struct {
 	minPipeline int
 	// newKeys makes every command use a key that was not used before, and an empty value.
 	newKeys bool
+	// acknowledge, if not nil, appends the XACK for an entry; see load.consume.
+	acknowledge func(b []byte, id string) []byte
 }
 
 // op returns the command for cell c and reports whether the system supports that cell.
@@ -165,6 +167,9 @@ func appendWait(b []byte) []byte { return testkit.AppendCommand(b, "WAIT", "1", 
 func start(h *host, name string, opts options) system {
 	writes := writeOps()
 	all := slices.Concat(writeOps(), readOps(), releaseOps(), []op{{name: publish, build: buildPublish}})
+	for _, s := range opts.streams {
+		all = append(all, s.ops()...)
+	}
 	switch name {
 	case holdfast:
 		return startHoldfast(h, opts, name, all)

@@ -24,6 +24,9 @@ type Results struct {
 	Partition   []Partition    `json:"partition,omitempty"`
 	Expiry      []Timeline     `json:"expiry,omitempty"`
 	Churn       []Timeline     `json:"churn,omitempty"`
+
+	Streams      []Throughput `json:"streams,omitempty"`
+	StreamMemory []Memory     `json:"stream_memory,omitempty"` // part of the streams section
 }
 
 // Throughput is the result of one system for one command and pipeline depth. The figures are those
