@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -39,7 +40,7 @@ type keyRound[Op roundOp] struct {
 type keyRounds[Op roundOp] struct {
 	maxOps    int // per round
 	maxDoubts int // per round; relevant only to workloads that pass writes to begin
-	// reads returns one command for each key of a round. The key must be its first argument.
+	// reads returns the commands that read all keys of a round. Each command has one key.
 	reads func(r *keyRound[Op]) [][]string
 	// check checks a round. The elements of final are the replies to reads.
 	check func(r *keyRound[Op], final Result) *anomaly
@@ -122,7 +123,8 @@ func (s *keyRounds[Op]) retire(c *Client, r *keyRound[Op], final Result) {
 	}
 	del := []string{"DEL"}
 	for _, read := range s.reads(r) {
-		del = append(del, read[1])
+		key := slices.IndexFunc(read, func(arg string) bool { return strings.HasPrefix(arg, r.key) })
+		del = append(del, read[key])
 	}
 	c.Do(del...) // a failure merely leaves some unused keys behind
 	s.mu.Lock()

@@ -106,6 +106,7 @@ func All() []Definition {
 		{"append", func() Workload { return new(appendWorkload) }},
 		{"bank", func() Workload { return new(bankWorkload) }},
 		{"queue", func() Workload { return new(queueWorkload) }},
+		{"stream", func() Workload { return new(streamWorkload) }},
 		{"lock", func() Workload { return new(lockWorkload) }},
 		{"expiry", func() Workload { return new(expiryWorkload) }},
 		{"cache", func() Workload { return new(cacheWorkload) }},
