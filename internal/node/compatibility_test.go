@@ -296,7 +296,8 @@ the same replies as from redis-server:
 
 These libraries are also tested on such a cluster while the master is killed. No lock is held twice,
 no rate limit is exceeded, and every job runs. A worker may lose or repeat a job only if its library
-documents that.
+documents that. [BullMQ](../guides/clients.md#bullmq) has its own tests, which include a live
+migration.
 
 | kind | library | version | connects through | tested by |
 | --- | --- | --- | --- | --- |

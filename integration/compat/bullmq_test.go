@@ -1,0 +1,42 @@
+package compat_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit/clientlib"
+	"github.com/holdfast/holdfast/internal/testkit/deployment"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// P1, P8: the master is killed while BullMQ runs delayed, repeated, prioritized and retried jobs
+// and flows. Every acknowledged job completes once, and QueueEvents reports each completion.
+func TestBullMQSurvivesMasterCrash(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	t.Parallel()
+	for _, library := range clientlib.BullMQPackages {
+		t.Run(library, func(t *testing.T) {
+			s := deployment.StartHoldfast(t)
+			app := clientlib.StartBullMQ(t, library, s.Sentinels(), nil)
+			app.WaitProgress(t, "before the crash")
+			master := s.WaitMaster(t, -1)
+			s.Machines[master].Kill()
+			s.WaitMaster(t, master)
+			app.WaitProgress(t, "after the crash")
+			app.Finish(t)
+		})
+	}
+}
+
+// The BullMQ configuration in the clients guide is the one that the test application runs.
+func TestBullMQGuideMatchesApplication(t *testing.T) {
+	_, section, _ := strings.Cut(harness.ReadRepoFile(t, "docs/guides/clients.md"), "### BullMQ\n")
+	example := harness.Between(t, section, "```js\n", "```")
+	application := harness.ReadRepoFile(t, "integration/clients/node/bullmq.js")
+	squeeze := func(code string) string { return strings.Join(strings.Fields(code), " ") }
+	if !strings.Contains(squeeze(application), squeeze(example)) {
+		t.Errorf("the application does not contain the guide's example:\n%s", example)
+	}
+}
