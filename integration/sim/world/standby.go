@@ -19,7 +19,7 @@ import (
 )
 
 // standbyScenario is a standby pair with planned promotions, which clients see as one cluster.
-var standbyScenario = pairScenario("standby", []string{"register", "append", "bank", "queue", "lock", "digest"},
+var standbyScenario = pairScenario("standby", []string{"register", "append", "bank", "queue", "stream", "lock", "digest"},
 	plannedPromotion, plannedPromotion, plannedPromotion, stoppedReplication, wanPartition, wanDelay)
 
 // disasterScenario adds forced promotions. They lose writes, which only the ledger can account for.
