@@ -60,7 +60,8 @@ func TestWritesEvictToMakeSpace(t *testing.T) {
 		follower.fsm.Apply(l)
 	}
 	evicted := follower.fsm.Stats().Evicted
-	if evicted < 20_000 || evicted > 30_000 {
+	// About 10,300 small keys remain if the large values were all evicted.
+	if evicted < 19_000 || evicted > 30_000 {
 		t.Errorf("evicted %d keys of 29,406", evicted)
 	}
 	if follower.fsm.Digest() != r.fsm.Digest() {
