@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs the newer servers that the long tests compare against from conda-forge, and prints their
-# directories in the form of a suffix for PATH. The tests skip servers that are missing.
+# Installs newer Redis and Valkey servers from conda-forge for the long tests to compare against,
+# and prints their directories as a suffix for PATH. The tests skip servers that are missing.
 set -euo pipefail
 root=${XDG_CACHE_HOME:-$HOME/.cache}/holdfast/oracles
 

@@ -31,7 +31,7 @@ import (
 //	kind, key version, length, RESP command
 //
 // where the command is SELECT or rebuilds all or part of a key (see snapshot_keys.go). The commands
-// alone form an append-only file that Redis can load, except for the records of streams. Hash field
+// alone form an append-only file that Redis can load, unless the data includes streams. Hash field
 // TTLs require Redis 7.4.
 const (
 	snapshotMagic  = "HOLDFAST"

@@ -32,7 +32,7 @@ func (a *recordArgs) reset(first ...[]byte) *recordArgs {
 	return a
 }
 
-// numbers appends numbers. Those of an ID are stored as signed numbers with the same bits.
+// numbers appends numbers. The halves of an ID are stored as signed integers with the same bits.
 func (a *recordArgs) numbers(all ...int64) *recordArgs {
 	for _, n := range all {
 		from := len(a.digits)

@@ -13,7 +13,7 @@ import (
 // A blocking read, such as XREAD with BLOCK, consumes nothing, so it is not part of the replicated
 // state. The node repeats the read whenever one of its keys changes, which also works on replicas.
 
-// blockedRead is the part of a waiter that only reads have.
+// blockedRead holds the waiter state that is specific to reads.
 type blockedRead struct {
 	keys []databaseKey
 	wait command.Wait
@@ -91,7 +91,7 @@ func newBlockedRead(db int, wait command.Wait) *blockedRead {
 	return b
 }
 
-// attempt executes the read. The reply is a null array if it should go on waiting.
+// attempt executes the read. The reply is a null array if the read should keep waiting.
 func (b *blockedRead) attempt(c *command.Call, r *store.Reader, o command.Observer) resp.Value {
 	if b.retry.Spec == nil {
 		reply := c.Read(r, o)

@@ -109,7 +109,7 @@ func TestBlockedReadChecksPermissionAgain(t *testing.T) {
 	}
 }
 
-// A reader that blocks again and again while entries are being added sees each entry once.
+// A reader that blocks repeatedly while entries are being added sees each entry once.
 func TestBlockedReadMissesNoEntry(t *testing.T) {
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)

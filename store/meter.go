@@ -101,7 +101,7 @@ const (
 	fieldWork        = 20        // per field, to rebuild a hash in which most fields have expired
 	expiredFieldWork = 1000      // per expired field, to remove a few fields individually
 	scanWork         = 200       // per key visited by Scan
-	waiterWork       = 20        // per waiter that is passed over
+	waiterWork       = 20        // per waiter examined
 	removeWork       = 300       // per key removed
 	tableWork        = 256 << 10 // for the new tables of a flushed database
 	databaseWork     = 64        // per database saved for Undo

@@ -176,8 +176,8 @@ func (tx *Tx) RemoveWaiters(process uint64) (removed []WaitID) {
 }
 
 // NextWaiter returns the first waiter in the queue for p that can be served, or nil if there is
-// none. If after is not nil, it considers only younger waiters. As a side effect, it selects
-// database p.DB.
+// none. If after is not nil, it considers only the waiters queued behind it. As a side effect, it
+// selects database p.DB.
 func (tx *Tx) NextWaiter(p WaitKey, after *Waiter) *Waiter {
 	tx.Select(p.DB)
 	queue := tx.store.waiters.byKey[p]

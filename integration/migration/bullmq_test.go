@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/clientlib"
 )
 
-// P1, P8: a Redis deployment that is running a BullMQ queue moves to the cluster by the steps of
-// docs/guides/migrate.md. Jobs of every kind keep completing, every acknowledged job completes
+// P1, P8: a Redis deployment that is running a BullMQ queue is migrated to the cluster as described
+// in docs/guides/migrate.md. Jobs of every kind keep completing, every acknowledged job completes
 // once, and QueueEvents continues on the cluster where it left off on Redis.
 func TestBullMQMigratesUnderLoad(t *testing.T) {
 	t.Parallel()

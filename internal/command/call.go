@@ -26,8 +26,8 @@ type Call struct {
 	ClusterMode bool
 	// NoTouch keeps reads from updating access times. It is not forwarded to other nodes.
 	NoTouch bool
-	// Rejected is set if a script called the command but was not allowed to. Spec is then nil if
-	// the command is unknown.
+	// Rejected is set if a script called the command and the call was rejected before execution.
+	// Spec is nil if the command is unknown.
 	Rejected bool
 	// PriorArgs is set if the command was called by a script. It is the total number of arguments
 	// in the script's earlier commands.

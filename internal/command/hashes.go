@@ -101,7 +101,7 @@ func parseFields(command string) func(args [][]byte) (fieldsOp, error) {
 	}
 }
 
-// stepWork is the cost of passing over one field in the linear search of a small hash.
+// stepWork is the cost of examining one field in the linear search of a small hash.
 const stepWork = 4
 
 // spendSearches charges for n linear searches if a hash of the given length can be small.

@@ -21,7 +21,7 @@ func dumpSpecs() []*Spec {
 		{
 			Name: "restore", Arity: -4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0",
 			Complexity: "O(N) in the size of the value",
-			Summary:    "Creates a key from a DUMP payload produced by Holdfast or Redis. APPEND, which Redis lacks, adds a stream to an existing one.",
+			Summary:    "Creates a key from a DUMP payload produced by Holdfast or Redis. APPEND, a Holdfast extension, appends a stream payload to an existing stream.",
 			Syntax:     "key ttl serialized-value [REPLACE | APPEND] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
 			Do:         restoreHandler(),
 		},
@@ -48,8 +48,8 @@ func dump(r *store.Reader, key []byte) resp.Value {
 	return resp.Bulk(DumpPayload(v, int(e.Size())))
 }
 
-// chargeStreamDump charges for what the size of a stream does not reflect: the field names that its
-// entries share, and the searches for the records of each group and consumer.
+// chargeStreamDump charges for the work that a stream's size does not reflect: the field names that
+// its entries share, and the searches for the records of each group and consumer.
 func chargeStreamDump(r *store.Reader, s collection.Stream) {
 	const byteWork = 6 // the payload outgrows its buffer
 	for e := range s.From(0) {

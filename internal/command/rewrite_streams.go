@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// rewriteStream is RewriteNewer for the stream commands. A command whose effect Holdfast cannot
-// reproduce gets a name that includes the offending option, so that it fails as unsupported.
+// rewriteStream is RewriteNewer for the stream commands. An option whose effect Holdfast cannot
+// reproduce is appended to the command name, so that the command fails as unsupported.
 func rewriteStream(args [][]byte) [][][]byte {
 	switch strings.ToLower(string(args[0])) {
 	case "xadd", "xtrim":
@@ -29,7 +29,8 @@ func rewriteStream(args [][]byte) [][][]byte {
 func changesReferences(option []byte) bool { return is(option, "delref") || is(option, "acked") }
 
 // rewriteTrim removes the options of XADD or XTRIM that do not affect the result. One of them is
-// LIMIT, which Redis passes on even though it replaces an approximate threshold with the exact one.
+// LIMIT, which Redis propagates even though it replaces an approximate threshold with the exact
+// one.
 func rewriteTrim(args [][]byte) [][][]byte {
 	if len(args) < 2 {
 		return [][][]byte{args}
@@ -56,7 +57,7 @@ func rewriteTrim(args [][]byte) [][][]byte {
 			n, idempotent = 3, true
 		default: // the ID and the fields
 			if idempotent && option == "*" {
-				return nil // a repeated message, which the source did not add
+				return nil // a duplicate message, which the source did not add
 			}
 			n, keep = len(rest), true
 		}

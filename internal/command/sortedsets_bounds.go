@@ -60,7 +60,7 @@ func parseScoreBound(text []byte, upper bool) (rangeBound, error) {
 
 // parseLexBound parses a name prefixed with "[" (inclusive) or "(" (exclusive). "-" and "+" denote
 // the ends of the set. The names are assumed to be in ascending order, as they are if all members
-// have the same score. Otherwise the result is unspecified, as in Redis, but equal on all nodes.
+// have the same score. Otherwise the result is unspecified, as in Redis, but the same on all nodes.
 func parseLexBound(text []byte, upper bool) (rangeBound, error) {
 	switch {
 	case string(text) == "-":

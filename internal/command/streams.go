@@ -24,7 +24,7 @@ func streamRangeSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "xlen", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "5.0.0", Complexity: "O(log N)",
-			Summary: "Counts the entries in a stream.", Syntax: "key",
+			Summary: "Returns the number of entries in a stream.", Syntax: "key",
 			Do: Reads(parseKey, xlen),
 		},
 		{
@@ -71,7 +71,7 @@ func parseStreamIDs(args [][]byte) (ids []collection.StreamID, err error) {
 	return ids, nil
 }
 
-// parseIDOrEnd is like parseStreamID, but also accepts "-" and "+" for the least and greatest ID.
+// parseIDOrEnd is like parseStreamID, but also accepts "-" and "+" for the minimum and maximum IDs.
 func parseIDOrEnd(arg []byte, seq uint64) (collection.StreamID, error) {
 	switch string(arg) {
 	case "-":
@@ -118,10 +118,10 @@ func idReply(id collection.StreamID) resp.Value {
 	return resp.Bulk(id.Append(make([]byte, 0, 20)))
 }
 
-// maxEagerFields is the largest number of fields for which the reply for an entry is not lazy.
+// maxEagerFields is the maximum number of fields for which an entry's reply is built eagerly.
 const maxEagerFields = 64
 
-// entryReply returns the reply for an entry of a shared stream, and the work that building it took.
+// entryReply returns the reply for an entry of a shared stream, and the cost of building it.
 func entryReply(e collection.StreamEntry) (reply resp.Value, work int64) {
 	n := e.Len()
 	if n > maxEagerFields {

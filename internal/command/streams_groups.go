@@ -23,7 +23,7 @@ func xgroupSpec() *Spec {
 		},
 		{
 			Name: "setid", Arity: -5, Keys: subKey(KeyRW | KeyUpdate), Since: "5.0.0", Complexity: "O(log N)",
-			Summary: "Sets the ID after which a consumer group delivers entries.", Syntax: "key group <id | $> [ENTRIESREAD entries-read]",
+			Summary: "Sets the last delivered ID of a consumer group.", Syntax: "key group <id | $> [ENTRIESREAD entries-read]",
 			Do: Writes(parseGroupSetID, inGroup(setGroupID)),
 		},
 		{
@@ -240,7 +240,7 @@ func (s *streamEdit) spendPending(group, consumer []byte) {
 	s.tx.Spend(4 * int64(len(group)+len(consumer)))
 }
 
-// unknownCount stands for a number of entries that cannot be determined.
+// unknownCount represents an entry count that cannot be determined.
 const unknownCount = -1
 
 // streamCounters derives the progress of consumer groups from a stream's state. See "entries-read"

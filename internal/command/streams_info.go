@@ -39,7 +39,7 @@ func xinfoSpec() *Spec {
 type xinfoOp struct {
 	key, group []byte
 	full       bool
-	count      int64 // with FULL, the most entries in each list
+	count      int64 // with FULL, the maximum length of each list
 }
 
 func parseXInfo(args [][]byte) (xinfoOp, error) {

@@ -14,13 +14,13 @@ func pendingSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "xack", Arity: -4, Flags: FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "5.0.0", Complexity: "O(log N) for each ID",
-			Summary: "Acknowledges entries, which removes them from the pending entries of a consumer group.", Syntax: "key group id [id ...]",
+			Summary: "Acknowledges entries, removing them from a consumer group's pending entries list.", Syntax: "key group id [id ...]",
 			Do: Writes(parseXAck, xack),
 		},
 		{
 			Name: "xpending", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Tips: nondeterministic(), Since: "5.0.0", LexBounds: true,
 			Complexity: "O(N) in the number of pending entries examined, or of consumers for the summary",
-			Summary:    "Summarizes or lists the entries that a consumer group has delivered and that are not acknowledged.",
+			Summary:    "Summarizes or lists a consumer group's pending entries, which have been delivered but not acknowledged.",
 			Syntax:     "key group [[IDLE min-idle-time] start end count [consumer]]",
 			Do:         Reads(parseXPending, xpending),
 		},
@@ -291,7 +291,7 @@ func (c *consumerEdit) claim(op *claimOp, p collection.PendingEntry, i int) resp
 	return copyEntry(&c.tx.Reader, c.At(i))
 }
 
-// dropPending removes the pending entry for an entry that no longer exists.
+// dropPending removes the pending entry for a stream entry that no longer exists.
 func (c *consumerEdit) dropPending(p collection.PendingEntry) {
 	c.spendPending(c.group.Name, p.Consumer)
 	c.DeletePending(c.group.Name, p.ID)
@@ -299,7 +299,7 @@ func (c *consumerEdit) dropPending(p collection.PendingEntry) {
 
 // isDelivery reports whether op is the form in which Redis replicates the delivery of the group's
 // next entry by XREADGROUP. Redis 7 does not replicate entries-read along with it, so the group's
-// lag would be wrong for good unless the delivery were counted.
+// lag would be permanently wrong if the delivery were not counted.
 func (c *consumerEdit) isDelivery(op *claimOp) bool {
 	c.tx.Spend(3 * searchWork)
 	next := c.SearchAfter(c.group.LastID)

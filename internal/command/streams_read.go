@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// The key specifications of XREAD and XREADGROUP look for STREAMS from these positions on.
+// The key specifications of XREAD and XREADGROUP search for STREAMS starting at these positions.
 const (
 	xreadKeyword      = 1
 	xreadgroupKeyword = 4
@@ -28,14 +28,14 @@ func streamReadSpecs() []*Spec {
 		{
 			Name: "xread", Arity: -4, Flags: FlagBlocking | FlagMovableKeys, Keys: keys(KeyRO|KeyAccess, xreadKeyword),
 			Since: "5.0.0", Complexity: complexity,
-			Summary: "Returns the entries that follow a given ID in each of several streams, optionally blocking until there are some.",
+			Summary: "Returns the entries that follow a given ID in one or more streams, optionally blocking until an entry is available.",
 			Syntax:  "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
 			Do:      plain,
 		},
 		{
 			Name: "xreadgroup", Arity: -7, Flags: FlagBlocking | FlagMovableKeys, Keys: keys(KeyRW|KeyAccess, xreadgroupKeyword),
 			Since: "5.0.0", Complexity: "O(log N) for each entry returned",
-			Summary: "Delivers new or pending entries to a consumer in a group, optionally blocking until there are new ones.",
+			Summary: "Delivers new or pending entries to a consumer in a group, optionally blocking until a new entry is available.",
 			Syntax:  "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
 			Do:      inGroup,
 		},

@@ -38,7 +38,7 @@ func TestApproximateTrimmingMatchesRedis(t *testing.T) {
 	}
 }
 
-// Whatever the entries are, approximate trimming stays within its documented bounds.
+// For entries of any size, approximate trimming stays within its documented bounds.
 func TestApproximateTrimmingIsBounded(t *testing.T) {
 	mem, seed := newMemory(t, 2), rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 0))

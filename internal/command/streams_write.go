@@ -38,7 +38,7 @@ func streamWriteSpecs() []*Spec {
 	}
 }
 
-// streamEdit is a stream that a command has opened for changing.
+// streamEdit is a stream that a command has opened for writing.
 type streamEdit struct {
 	collection.Stream
 	tx  *store.Tx
@@ -56,8 +56,8 @@ func editStream(tx *store.Tx, key []byte) (streamEdit, error) {
 	return streamEdit{Stream: tx.Edit(e).Stream(), tx: tx, key: key, e: e}, err
 }
 
-// store stores the stream, creating the key if necessary, and records the events. Without any, it
-// records a ClassGroup event.
+// store stores the stream, creating the key if necessary, and records the events. If none are
+// given, it records a ClassGroup event.
 func (s *streamEdit) store(events ...string) {
 	if v := store.CollectionValue(store.TypeStream, s.Body()); s.e != nil {
 		s.tx.Replace(s.e, v)
@@ -79,7 +79,7 @@ type trimRule struct {
 	minID       collection.StreamID
 	approximate bool
 	hasLimit    bool
-	limit       int64 // the most entries to remove; 0 for no limit
+	limit       int64 // maximum number of entries to remove; 0 for no limit
 }
 
 // Redis stores a stream in nodes of up to nodeEntries entries and nodeBytes bytes, and approximate
@@ -141,7 +141,7 @@ func (t *trimRule) finish(required bool) error {
 	return nil
 }
 
-// trim removes entries according to t and returns their number.
+// trim removes entries according to t and returns how many it removed.
 func (s *streamEdit) trim(t *trimRule) int {
 	n := 0
 	switch {
@@ -164,9 +164,9 @@ func (s *streamEdit) trim(t *trimRule) int {
 }
 
 // roundToNodes returns how many of the first n entries approximate trimming removes. The result
-// must be the same on all nodes, so it cannot depend on how the entries are stored. As if the
-// stream had Redis's nodes, it stops at a multiple of nodeEntries, counted from the first entry
-// ever added, unless that would keep more than nodeBytes of excess entries.
+// must be the same throughout the cluster, so it cannot depend on how the entries are stored. To
+// emulate Redis's stream nodes, trimming stops at a multiple of nodeEntries, counted from the first
+// entry ever added, unless that would keep more than nodeBytes of excess entries.
 func (s *streamEdit) roundToNodes(n int) int {
 	partial := min(int((s.State().EntriesAdded-int64(s.Len()-n))%nodeEntries), n)
 	s.tx.Spend(searchWork + readWork*int64(partial))

@@ -166,10 +166,10 @@ func writeReplies(t *testing.T, b *bytes.Buffer) {
 	b.WriteString(`
 ## Differences in replies
 
-A hash keeps its fields in insertion order as long as it has at most 512 fields and 70 KiB, which
-includes every hash that Redis keeps in order by default. The directives hash-max-listpack-entries
-and hash-max-listpack-value do not change these limits. As in Redis, the order is unspecified once a
-hash has exceeded them, or after an HSET with more than 512 pairs.
+A hash keeps its fields in insertion order while it has at most 512 fields and takes at most 70 KiB.
+This covers every hash that Redis keeps in order by default. The directives
+hash-max-listpack-entries and hash-max-listpack-value do not change these limits. As in Redis, the
+order is unspecified once a hash has exceeded a limit, or after an HSET with more than 512 pairs.
 
 Unordered replies, such as that of SMEMBERS, come in a different order. Errors truncate long
 arguments, because applications log them. SORT with ALPHA compares bytes, while Redis uses its
@@ -204,17 +204,17 @@ const streamDifferences = `
 ## Streams
 
 Streams behave as in Redis 7.2. [Consistency guarantees](../consistency.md#streams) describes what
-happens to consumer groups in a failover. Redis leaves these results unspecified:
+happens to consumer groups in a failover. Two results are implementation-specific:
 
 - **Approximate trimming** (` + "`~`" + `) is deterministic. It never removes more than exact trimming would,
-  or more than LIMIT, which defaults to 10,000. Within that limit, it leaves fewer than 100 excess
-  entries, with at most 4 KiB of fields. The directives stream-node-max-entries and
+  or more than LIMIT, which defaults to 10,000. Unless it reaches LIMIT, it leaves fewer than 100
+  excess entries, whose fields total at most 4 KiB. The directives stream-node-max-entries and
   stream-node-max-bytes do not change these numbers.
 - **XINFO STREAM** derives radix-tree-keys and radix-tree-nodes from the number of entries.
 
-These are the differences:
+The following behavior differs from Redis:
 
-- Generated IDs, delivery times and idle times come from [cluster time](../consistency.md).
+- Generated IDs, delivery times and idle times are based on [cluster time](../consistency.md).
 - XREADGROUP and XAUTOCLAIM return fewer entries than requested if delivering all of them would
   delay other commands for too long. One call returns at most about 15,000 small entries. Repeat the
   call to get the rest.
@@ -223,7 +223,7 @@ These are the differences:
   served before any later command, as in Redis.
 - Changing a consumer group, as XREADGROUP and XACK do, aborts transactions that WATCH the stream
   and invalidates it in client-side caches.
-- NOGROUP errors abbreviate key names that are longer than 8 bytes.
+- NOGROUP errors truncate key names that are longer than 8 bytes.
 `
 
 // writeDescriptions lists the differences between Holdfast's COMMAND output and redis-server's.

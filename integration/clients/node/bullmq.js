@@ -87,7 +87,7 @@ function connect(sentinelList) {
   return { connection, queue, flows, backlog, close };
 }
 
-// Adds one job of each kind. The explicit IDs make it harmless that ioredis resends commands.
+// Adds one job of each kind. Explicit IDs prevent duplicates when ioredis resends commands.
 async function addRound({ queue, flows, backlog }, round) {
   const add = async (kind, opts) => {
     const { id } = await queue.add(kind, { round }, { ...opts, jobId: `${kind}-${round}` });

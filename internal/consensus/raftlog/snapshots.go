@@ -71,7 +71,7 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //n
 		return s.SnapshotStore.Create(version, index, term, c, configIndex, trans)
 	}
 	// Raft names a snapshot after its index and the current millisecond. Without this delay, a
-	// repeated SAVE on a fast disk could get the name of the previous snapshot.
+	// repeated SAVE on a fast disk could reuse the previous snapshot's name.
 	clock.Sleep(context.Background(), time.Millisecond)
 	s.mu.Lock()
 	defer s.mu.Unlock()

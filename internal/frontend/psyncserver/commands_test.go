@@ -144,7 +144,7 @@ func (s *testStore) contents(tb testing.TB) []string {
 	return list
 }
 
-// streamContents serializes a stream without the times of its consumers, which are not replicated.
+// streamContents serializes a stream without its consumer timestamps, which are not replicated.
 func streamContents(body collection.Body) []byte {
 	s, timeless := collection.StreamOf(body, 0), collection.StreamOf(body, 0)
 	for g := range s.Groups() {

@@ -33,8 +33,9 @@ type streamUpdate struct {
 	key           []byte
 	before, after collection.Stream
 	diff          collection.StreamDiff
-	// transient lists, in order, the pending entries whose entries were both added and removed
-	// between the two versions. The replica gets a placeholder for each while it is claimed.
+	// transient lists, in order, the pending entries whose stream entries were both added and
+	// removed between the two versions. The replica gets a placeholder for each while it is
+	// claimed.
 	transient []collection.StreamID
 	state     collection.StreamState // of the replica, after the entries have been added and removed
 }
@@ -180,8 +181,8 @@ func (u *streamUpdate) removeEntries() {
 	}
 }
 
-// setIDs sets the state of the stream and then of its groups. Redis 8 limits a group's counter to
-// that of the stream.
+// setIDs sets the state of the stream and then of its groups. The order matters because Redis 8
+// caps a group's entries-read at the stream's entries-added.
 func (u *streamUpdate) setIDs() {
 	if want := u.after.State(); u.state != want {
 		u.command("XSETID", u.key, want.LastID.Append(nil), []byte("ENTRIESADDED"), number(want.EntriesAdded),

@@ -44,8 +44,8 @@ func TestKeysAreCopiedAndUpdated(t *testing.T) {
 	}
 }
 
-// P1: Streams follow the commands into which Redis translates approximate trimming and deliveries.
-// entries-read follows too, although it does not on a Redis 7 replica.
+// P1: Streams stay in sync when Redis propagates approximate trimming and deliveries as other
+// commands. So does entries-read, unlike on a Redis 7 replica.
 func TestStreamsAreUpdated(t *testing.T) {
 	t.Parallel()
 	addr := testkit.StartRedis(t, "--stream-node-max-entries", "3").Addr()

@@ -284,7 +284,7 @@ func describe(payload []byte, expireTime int64) string {
 	return fmt.Sprintf("%d:%d:%.4x:%d", r.Kind(), len(elements), sha256.Sum256([]byte(strings.Join(elements, "\n"))), expireTime/60_000)
 }
 
-// describeStream returns the length of a stream and a hash of all but the times of its consumers.
+// describeStream returns the length of a stream and a hash of all but its consumer timestamps.
 func describeStream(r *rdb.Reader) string {
 	s := collection.StreamOf(collection.Body{}, 0)
 	if err := r.LoadStream(&s, 1<<30, func(int64) error { return nil }); err != nil {

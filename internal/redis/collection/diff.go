@@ -35,7 +35,8 @@ func HashChanges(before, after *Hash, removed func(name []byte), set func(old, f
 }
 
 // matchFields makes differences drop old fields until one has the name of the next new field. The
-// fields that remain are the longest prefix of the new version that the old one has in that order.
+// fields that remain are the longest prefix of the new version that is a subsequence of the old
+// one.
 func matchFields(old, now []byte) int {
 	if bytes.Equal(fields.name(old), fields.name(now)) {
 		return 0

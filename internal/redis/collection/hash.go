@@ -16,7 +16,7 @@ type Hash struct {
 	sorted bool // see Sorted
 }
 
-// Limits of a small hash. They include every hash that Redis stores as a listpack by default: 512
+// Limits of a small hash. They cover every hash that Redis stores as a listpack by default: 512
 // fields with names and values of 64 bytes. Limiting the total size instead of each field's size
 // lets the root's summary tell whether a hash is small.
 const (
@@ -100,8 +100,8 @@ func (s *subtree) findField(name []byte) (position int, elem []byte) {
 	return position, nil
 }
 
-// mayBeNamed returns false only if the field at the given offset has another name. It rules out
-// most fields without decoding them, by the length and the last byte of the name.
+// mayBeNamed returns false only if the field at the given offset has a different name. It rules out
+// most fields without decoding them, by checking the length and the last byte of the name.
 func mayBeNamed(block []byte, at int, name []byte) bool {
 	for block[at] >= 0x80 { // skip the length of the element
 		at++

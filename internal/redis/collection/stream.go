@@ -7,8 +7,8 @@ import (
 )
 
 // Stream is a sequence of entries in the order of their IDs, together with its consumer groups. It
-// provides storage only; the rules of the stream commands are up to the caller. The zero Stream
-// must not be used.
+// provides storage only; the caller implements the semantics of the stream commands. The zero
+// Stream must not be used.
 //
 // The Len of a stream's Body is the number of internal records. It is positive even if the stream
 // has no entries.
@@ -20,7 +20,7 @@ type Stream struct {
 	stored, dirty bool
 }
 
-// StreamState is what a stream remembers about entries that may no longer exist.
+// StreamState is the metadata of a stream, which also accounts for removed entries.
 type StreamState struct {
 	LastID       StreamID // not less than the ID of any entry
 	MaxDeletedID StreamID // greatest ID that was deleted individually, as opposed to trimmed
@@ -158,9 +158,9 @@ func (s *Stream) Delete(from, to int) {
 	}
 }
 
-// Most streams use a few lists of field names over and over. A stream therefore stores the first
-// lists that it sees as templates, and an entry that matches a template stores only its values.
-// Templates are never changed or removed.
+// Most streams reuse a few lists of field names. A stream therefore stores the first lists that it
+// sees as templates, and an entry that matches a template stores only its values. Templates are
+// never changed or removed.
 const (
 	maxTemplates     = 32
 	maxTemplateBytes = 2048 // for all templates of a stream

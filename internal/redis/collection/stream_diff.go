@@ -3,7 +3,7 @@ package collection
 import "bytes"
 
 // StreamDiff is the difference between two versions of a stream, except for their StreamState and
-// the times of their consumers. Its names alias the streams.
+// their consumer timestamps. Its names alias the streams.
 type StreamDiff struct {
 	Trimmed bool       // the entries that precede the new version's first entry were removed
 	Deleted []StreamID // the other removed entries, in order
@@ -12,7 +12,8 @@ type StreamDiff struct {
 	Groups        []Group // new and changed groups
 	RemovedGroups [][]byte
 
-	// The remaining fields are ordered by group, and omit what a removed group or consumer had.
+	// The remaining fields are ordered by group, and omit the items of removed groups and
+	// consumers.
 
 	Consumers, RemovedConsumers []InGroup[[]byte]       // names of new and removed consumers
 	Pending                     []InGroup[PendingEntry] // new and changed pending entries
@@ -63,7 +64,8 @@ func StreamChanges(before, after *Stream) (d StreamDiff, ok bool) {
 	return d, ok
 }
 
-// addRecord adds a record other than an entry. existed and exists tell which versions have it.
+// addRecord adds a record other than an entry. existed and exists report whether the old and the
+// new version contain it.
 func (d *StreamDiff) addRecord(after *Stream, key, value []byte, existed, exists bool) {
 	switch tag := key[0]; {
 	case tag == tagGroup && exists:

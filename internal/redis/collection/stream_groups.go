@@ -33,8 +33,7 @@ type PendingEntry struct {
 	DeliveryCount int64
 }
 
-// The names that are passed to the methods that change groups, consumers and pending entries may
-// alias the stream.
+// The methods that modify groups, consumers and pending entries accept names that alias the stream.
 
 func groupOf(name, value []byte) Group {
 	g := Group{Name: name}

@@ -1,6 +1,6 @@
 // Package rdb reads and writes RDB files and the payloads of DUMP and RESTORE. A payload consists
 // of a type code, the value in RDB encoding, the format version and a checksum. The package
-// supports function libraries and the value types that Holdfast has.
+// supports function libraries and all of Holdfast's value types.
 //
 // It writes RDB version 9 with plain encodings, which Redis 5 and later can read. A stream needs
 // version 10 and therefore Redis 7.0, and a hash with field TTLs needs version 12 and Redis 7.4.

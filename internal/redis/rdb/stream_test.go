@@ -218,7 +218,7 @@ func TestReadsFilesFromRealServers(t *testing.T) {
 	}
 }
 
-// Of what Redis 8.6 and 8.8 added, the producers of a stream are dropped, whereas arrays and
+// Of the additions in Redis 8.6 and 8.8, idempotent producers are dropped, whereas arrays and
 // released entries are unsupported.
 func TestNewTypesAreReadOrSkipped(t *testing.T) {
 	for name, want := range map[string][]string{"redis-8.6-stream": {""}, "redis-8.8-new": {"array", "array", "stream with entries released by XNACK"}} {

@@ -35,7 +35,7 @@ type UnsupportedError string
 
 func (e UnsupportedError) Error() string { return string(e) }
 
-// errReleased refuses pending entries that have no consumer. Dropping them would lose deliveries.
+// errReleased rejects pending entries that have no consumer. Dropping them would lose deliveries.
 const errReleased = UnsupportedError("stream with entries released by XNACK")
 
 var errLongName = UnsupportedError(fmt.Sprintf("stream with a group or consumer name longer than %d bytes", collection.MaxStreamName))
@@ -49,8 +49,8 @@ const (
 )
 
 // LoadStream adds the stream in the payload to s, whose last ID must be less than the IDs of the
-// payload's entries. The payload's state, groups, consumers and pending entries replace those that
-// s has already, except that the last ID never decreases. Idempotent producers are dropped.
+// payload's entries. The payload's state, groups, consumers and pending entries replace those
+// already in s, except that the last ID never decreases. Idempotent producers are dropped.
 //
 // LoadStream calls spend with the cost of each step, in nominal nanoseconds, before taking it. It
 // returns the error of spend, ErrFormat, an UnsupportedError, or ErrTooLarge if the budget does not
@@ -315,7 +315,7 @@ func (l *streamLoader) readConsumer(name []byte, pending []delivery) {
 	}
 }
 
-// skipProducers skips what Redis 8.6 remembers in order to detect repeated XADD IDMP commands.
+// skipProducers skips the state that Redis 8.6 keeps to deduplicate XADD IDMP commands.
 func (l *streamLoader) skipProducers() {
 	if l.code < codeStream4 {
 		return
@@ -350,7 +350,7 @@ func (c *cursor) rawID() collection.StreamID {
 const partWork = byteWork * maxBytes
 
 // streamCommands implements Commands for a stream. No Redis command can add a pending entry whose
-// entry was deleted, so all parts after the first use Holdfast's RESTORE APPEND.
+// stream entry was deleted, so all parts after the first use Holdfast's RESTORE APPEND.
 func (r *Record) streamCommands(in *Reader, maxSize int64, do func(args [][]byte) error) error {
 	part, work, started := collection.StreamOf(collection.Body{}, 0), int64(0), r.Continued
 	flush := func() error {

@@ -21,7 +21,7 @@ func streamPayload(s *collection.Stream, code byte, version uint16, sizeHint int
 }
 
 // Stream writes a key that holds a stream. expireTime is 0 if the key has no TTL. Reading it
-// takes Redis 7.0 or later, which accepts the type code in a file of any version.
+// requires Redis 7.0 or later, which accepts the type code in a file of any version.
 func (f *File) Stream(key []byte, expireTime int64, s *collection.Stream) {
 	w := streamWriter{Writer: &f.w, code: codeStream2, flush: func() { f.flush(flushSize) }}
 	if f.w.version >= activeTimeVersion {
@@ -42,7 +42,7 @@ type streamWriter struct {
 	names [][]byte // in the header of the node
 }
 
-// Limits on a node, which are the defaults of Redis. A larger entry gets a node of its own.
+// Limits on a node, which match Redis's defaults. A larger entry gets a node of its own.
 const (
 	nodeEntries = 100
 	nodeBytes   = 4096

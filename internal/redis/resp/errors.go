@@ -29,7 +29,7 @@ func Err(err error) Value {
 	return Value{kind: KindError, str: []byte(text)}
 }
 
-// Counted marks an error that a script passes on from one of its commands, so that the error
+// Counted marks an error that a script propagates from one of its commands, so that the error
 // statistics do not count it twice. The mark is not encoded.
 func (v Value) Counted() Value {
 	v.counted = true

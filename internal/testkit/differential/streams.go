@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Origin tells how one server of a Pair got the data of the other, which determines how closely
+// Origin describes how one server of a Pair obtained the other's data, which determines how closely
 // their streams must agree.
 type Origin int
 
@@ -29,7 +29,7 @@ const (
 func StreamQuery(key string) []string { return []string{"XINFO", "STREAM", key, "FULL", "COUNT", "0"} }
 
 // DescribeStream returns what a transfer preserves of a stream, with the delivery times listed
-// separately. The times of consumers are omitted, because they are not replicated.
+// separately. Consumer timestamps are omitted, because they are not replicated.
 func DescribeStream(info testkit.Reply, origin Origin) (text string, times []int64) {
 	var b strings.Builder
 	stream := info.Map()

@@ -2,7 +2,7 @@ package reference
 
 const (
 	scriptable = "scripts may call it, as in Redis 7.2"
-	renamed    = "the names are those of Redis 7.2"
+	renamed    = "the argument names follow Redis 7.2"
 	ungrouped  = "related arguments are not grouped in a block"
 )
 
@@ -37,7 +37,7 @@ var Data = Differences{
 	"xautoclaim":            {"arguments": "min-idle-time is documented as an integer, as in XPENDING"},
 	"xinfo|stream":          {"arguments": "COUNT is documented as an option of FULL, as in Redis 7.2"},
 	"xread":                 {"arguments": ungrouped},
-	"xreadgroup":            {"arguments": ungrouped, "key specifications": "the keys are flagged RW, because their groups change"},
+	"xreadgroup":            {"arguments": ungrouped, "key specifications": "the keys are flagged RW, because the command modifies their consumer groups"},
 	"xtrim":                 {"arguments": ungrouped},
 
 	"bitfield":                {"arguments": "the value is documented as a string, as in other commands"},
