@@ -1,6 +1,7 @@
 package collection
 
 import (
+	"cmp"
 	"encoding/binary"
 	"iter"
 	"slices"
@@ -14,10 +15,20 @@ import (
 // has no entries.
 type Stream struct {
 	t     tree
-	len   int // number of entries
+	len   int      // number of entries
+	top   StreamID // ID of the last entry, or 0-0 if there is none
 	state StreamState
-	// stored reports whether the tree has a state record, and dirty whether state differs from it.
-	stored, dirty bool
+
+	record    stateRecord // as stored in the tree
+	hasRecord bool        // false until a new stream's Body method is called
+}
+
+// stateRecord is a StreamState without the parts that follow from the entries, so appending an
+// entry usually leaves it unchanged.
+type stateRecord struct {
+	removed      int64    // entries added minus entries present
+	lastID       StreamID // 0-0 if it is the ID of the last entry
+	maxDeletedID StreamID
 }
 
 // StreamState is the metadata of a stream, which also accounts for removed entries.
@@ -31,20 +42,34 @@ type StreamState struct {
 func StreamOf(b Body, seed uint64) Stream {
 	s := Stream{t: open(b, records, seed)}
 	var value []byte
-	if s.len, value, s.stored = s.t.find([]byte{tagState}); s.stored {
-		s.state.EntriesAdded, value = decodeInt(value)
-		s.state.LastID, value = decodeID(value)
-		s.state.MaxDeletedID, _ = decodeID(value)
+	if s.len, value, s.hasRecord = s.t.find([]byte{tagState}); !s.hasRecord {
+		return s
 	}
+	r := &s.record
+	r.removed, value = decodeInt(value)
+	r.lastID, value = decodeID(value)
+	r.maxDeletedID, _ = decodeID(value)
+	s.findTop()
+	s.state = StreamState{LastID: cmp.Or(r.lastID, s.top), MaxDeletedID: r.maxDeletedID, EntriesAdded: r.removed + int64(s.len)}
 	return s
+}
+
+func (s *Stream) findTop() {
+	if s.top = (StreamID{}); s.len > 0 {
+		s.top = s.IDAt(s.len - 1)
+	}
 }
 
 // Body completes the pending changes and returns the result.
 func (s *Stream) Body() Body {
-	if s.dirty || !s.stored {
-		value := appendInt(make([]byte, 0, 8+2*maxIDSize), s.state.EntriesAdded)
-		s.t.putAt(s.len, s.stored, []byte{tagState}, s.state.MaxDeletedID.encode(s.state.LastID.encode(value)))
-		s.stored, s.dirty = true, false
+	r := stateRecord{removed: s.state.EntriesAdded - int64(s.len), maxDeletedID: s.state.MaxDeletedID}
+	if s.state.LastID != s.top {
+		r.lastID = s.state.LastID
+	}
+	if r != s.record || !s.hasRecord {
+		value := appendInt(make([]byte, 0, 8+2*maxIDSize), r.removed)
+		s.t.putAt(s.len, s.hasRecord, []byte{tagState}, r.maxDeletedID.encode(r.lastID.encode(value)))
+		s.record, s.hasRecord = r, true
 	}
 	return s.t.body()
 }
@@ -55,10 +80,10 @@ func (s *Stream) State() StreamState { return s.state }
 // SetState sets the stream's state. It returns false and changes nothing if the last ID is less
 // than the ID of an entry, or if the stream has more entries than were added.
 func (s *Stream) SetState(state StreamState) bool {
-	if state.EntriesAdded < int64(s.len) || s.len > 0 && state.LastID.Less(s.IDAt(s.len-1)) {
+	if state.EntriesAdded < int64(s.len) || state.LastID.Less(s.top) {
 		return false
 	}
-	s.state, s.dirty = state, s.dirty || state != s.state
+	s.state = state
 	return true
 }
 
@@ -75,7 +100,7 @@ func (s *Stream) Search(id StreamID) (i int, found bool) {
 // SearchAfter returns the index of the first entry whose ID is greater than id, or Len() if there
 // is none.
 func (s *Stream) SearchAfter(id StreamID) int {
-	if !id.Less(s.state.LastID) {
+	if !id.Less(s.top) {
 		return s.len
 	}
 	i, found := s.Search(id)
@@ -145,7 +170,7 @@ func (s *Stream) Append(id StreamID, fields [][]byte) bool {
 	s.t.putAt(s.len, false, id.encode(make([]byte, 0, maxIDSize)), value)
 	s.len++
 	// The counter saturates, because XSETID can set it to any value.
-	s.state.LastID, s.state.EntriesAdded, s.dirty = id, max(s.state.EntriesAdded+1, s.state.EntriesAdded), true
+	s.top, s.state.LastID, s.state.EntriesAdded = id, id, max(s.state.EntriesAdded+1, s.state.EntriesAdded)
 	return true
 }
 
@@ -154,7 +179,9 @@ func (s *Stream) Append(id StreamID, fields [][]byte) bool {
 func (s *Stream) Delete(from, to int) {
 	if from < to {
 		s.t.splice(from, to, nil)
-		s.len -= to - from
+		if s.len -= to - from; from == s.len {
+			s.findTop()
+		}
 	}
 }
 
@@ -168,8 +195,16 @@ const (
 
 // templates returns the stream's templates as a block, each of whose elements is a block of names.
 func (s *Stream) templates() []byte {
-	_, value, _ := s.t.find([]byte{tagTemplates})
-	return value
+	position := s.len
+	if s.hasRecord {
+		position++
+	}
+	if position < s.t.root.n {
+		if key, value := splitRecord(s.t.at(position)); key[0] == tagTemplates {
+			return value
+		}
+	}
+	return nil
 }
 
 // Templates iterates over the lists of field names that the stream stores only once. They affect

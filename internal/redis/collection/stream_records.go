@@ -10,7 +10,7 @@ import (
 //
 //	key                                   value
 //	ID                                    template number, strings    an entry
-//	tagState                              see StreamState
+//	tagState                              see stateRecord
 //	tagTemplates                          lists of field names        see Stream.Templates
 //	tagGroup 0 group                      entries read, last ID
 //	tagConsumer group 0 consumer          seen time, active time
