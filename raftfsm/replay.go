@@ -205,7 +205,7 @@ func (r *Replay) WriteCommands(to io.Writer) (keys int64, err error) {
 		}
 		out, last = out[:0], -1
 	}
-	w := keyWriter{put: func(_ byte, _ uint64, cmd []byte) {
+	w := keyWriter{portable: true, put: func(_ byte, _ uint64, cmd []byte) {
 		if out = append(out, cmd...); len(out) >= keyBytes {
 			flush()
 		}

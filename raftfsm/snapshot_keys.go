@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/streamsync"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -31,10 +32,12 @@ const (
 
 type keyWriter struct {
 	// put receives each record; cmd is valid only during the call.
-	put  func(kind byte, version uint64, cmd []byte)
-	cmd  []byte   // buffer for the current record's command
-	args [][]byte // pending element arguments
-	size int      // total size of args
+	put func(kind byte, version uint64, cmd []byte)
+	// portable selects Redis commands for streams, which lose details that a snapshot needs.
+	portable bool
+	cmd      []byte   // buffer for the current record's command
+	args     [][]byte // pending element arguments
+	size     int      // total size of args
 
 	// State of the key being written.
 	name    string
@@ -117,7 +120,11 @@ func (w *keyWriter) key(rec *store.Record) {
 		}
 		w.end("ZADD")
 	case store.TypeStream:
-		w.stream(collection.StreamOf(body, 0))
+		if s := collection.StreamOf(body, 0); w.portable {
+			streamsync.Create(w.streamCommand, []byte(rec.Key), s)
+		} else {
+			w.stream(s)
+		}
 	case store.TypeNone:
 	}
 	if rec.ExpireTime != 0 {

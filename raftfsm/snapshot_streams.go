@@ -71,6 +71,11 @@ func (w *keyWriter) stream(s collection.Stream) {
 	}
 }
 
+// streamCommand writes a Redis command, whose key need not be the first argument.
+func (w *keyWriter) streamCommand(name string, args ...[]byte) {
+	w.record(recordMore, w.version, name, string(args[0]), args[1:]...)
+}
+
 // streamReader rebuilds a stream from its records.
 type streamReader struct {
 	collection.Stream

@@ -18,6 +18,7 @@ type writer struct {
 	seed      uint64 // hash seed of the store's values
 	fieldTTLs bool   // the replicas support hash field TTLs
 	lost      bool   // a field TTL was dropped because the replicas do not support field TTLs
+	tooLarge  bool   // a change was omitted because of its size, so the replicas need a full sync
 	marker    []byte // a random list element, used as an LINSERT pivot
 
 	args [][]byte // element arguments of the pending command
@@ -91,7 +92,7 @@ func (w *writer) move(from, to *store.Change) bool {
 		return false
 	}
 	value := &to.After
-	if from.After.Value.Type() != store.TypeNone || !from.Before.Value.Identical(value.Value) || from.Before.ExpireTime != value.ExpireTime || weight(&value.Value) < treeBytes {
+	if from.After.Value.Type() != store.TypeNone || !from.Before.Value.Identical(value.Value) || weight(&value.Value) < treeBytes {
 		return false
 	}
 	switch {
@@ -103,6 +104,10 @@ func (w *writer) move(from, to *store.Change) bool {
 		w.command("MOVE", []byte(from.Key), number(int64(to.DB)))
 	default:
 		return false
+	}
+	if from.Before.ExpireTime != value.ExpireTime { // a script has changed the TTL as well
+		w.selectDB(to.DB)
+		w.expireTime([]byte(to.Key), &from.Before, value)
 	}
 	return true
 }

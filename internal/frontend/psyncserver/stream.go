@@ -182,7 +182,11 @@ func (s *stream) encode() {
 			s.mu.Unlock()
 			continue
 		}
-		s.out = s.writer.group(s.out, q.changes)
+		if s.out = s.writer.group(s.out, q.changes); s.writer.tooLarge {
+			s.out = nil
+			s.end("a large stream key was replaced as a whole")
+			return
+		}
 		queue[i] = queued{} // release the values
 		if len(s.out) >= chunkSize {
 			s.flush()

@@ -60,3 +60,23 @@ type closedConn struct{}
 
 func (closedConn) Read([]byte) (int, error)  { return 0, net.ErrClosed }
 func (closedConn) Write([]byte) (int, error) { return 0, net.ErrClosed }
+
+// A small command that would have to be sent as a huge RESTORE causes a full sync instead.
+func TestHugeReplacementClosesTheStream(t *testing.T) {
+	a := newTestStore(t)
+	add := "XADD q 1-* " + strings.Repeat("f", 500) + " v"
+	for range maxReplaced / 500 {
+		a.line(t, add)
+		a.changes = nil
+	}
+	_, s := idle(a)
+	a.StartJournal(s, func() {}).Release()
+	a.line(t, "EVAL redis.call('rename','q','old');redis.call('expire','old',1000) 0")
+	if s.encode(); s.mu.ended || s.mu.backlog.end > 1000 {
+		t.Fatalf("renaming the key sent %d bytes; closed = %t", s.mu.backlog.end, s.mu.ended)
+	}
+	a.line(t, "COPY old new")
+	if s.encode(); !s.mu.ended {
+		t.Errorf("copying the key sent %d bytes", s.mu.backlog.end)
+	}
+}

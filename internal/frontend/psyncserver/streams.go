@@ -1,194 +1,29 @@
 package psyncserver
 
 import (
-	"bytes"
-	"slices"
-
 	"github.com/holdfast/holdfast/internal/redis/collection"
-	"github.com/holdfast/holdfast/internal/redis/rdb"
+	"github.com/holdfast/holdfast/internal/redis/streamsync"
 )
+
+// maxReplaced is the size in bytes of the largest key of type stream that is sent as one command.
+// The command is built in memory, whereas a full sync is written incrementally.
+const maxReplaced = 64 << 20
 
 // streamKey emits the commands that update or create a key of type stream. It returns false if
 // those commands replace the key, which clears its TTL.
 func (w *writer) streamKey(key []byte, before, after collection.Body) (kept bool) {
-	u := streamUpdate{writer: w, key: key, before: collection.StreamOf(before, w.seed), after: collection.StreamOf(after, w.seed)}
-	if before.Len == 0 || !u.plan() {
-		w.command("RESTORE", key, number(0), rdb.StreamPayload(&u.after, int(after.Size())), []byte("REPLACE"))
-		return false
+	s := collection.StreamOf(after, w.seed)
+	if before.Len > 0 && streamsync.Update(w.command, key, collection.StreamOf(before, w.seed), s) {
+		return true
 	}
-	// XCLAIM ignores an ID that has no entry, so entries are added first and removed last.
-	u.addEntries()
-	u.addConsumers()
-	u.claim()
-	u.acknowledge()
-	u.removeConsumers()
-	u.removeEntries()
-	u.setIDs()
-	return true
-}
-
-// streamUpdate translates the difference between two versions of a stream into Redis 7.0 commands.
-type streamUpdate struct {
-	*writer
-	key           []byte
-	before, after collection.Stream
-	diff          collection.StreamDiff
-	// transient lists, in order, the pending entries whose stream entries were both added and
-	// removed between the two versions. The replica gets a placeholder for each while it is
-	// claimed.
-	transient []collection.StreamID
-	state     collection.StreamState // of the replica, after the entries have been added and removed
-}
-
-// plan reports whether commands can produce the new version from the old one.
-func (u *streamUpdate) plan() (ok bool) {
-	if u.diff, ok = collection.StreamChanges(&u.before, &u.after); !ok || !u.planTransient() {
-		return false
-	}
-	u.state = u.before.State()
-	u.state.EntriesAdded += int64(u.diff.Added + len(u.transient))
-	if u.diff.Added > 0 {
-		u.state.LastID = u.after.IDAt(u.after.Len() - 1)
-	}
-	for _, id := range u.transient {
-		u.state.LastID = later(u.state.LastID, id)
-		if u.after.Len() == 0 || id.Less(u.after.FirstID()) {
-			u.diff.Trimmed = true
-		} else {
-			u.diff.Deleted = append(u.diff.Deleted, id)
+	size := after.Size()
+	for e := range s.From(0) { // shared field names may have to be sent with each entry
+		if size += int64(e.TemplateSize()); size > maxReplaced {
+			break
 		}
 	}
-	for _, id := range u.diff.Deleted {
-		u.state.MaxDeletedID = later(u.state.MaxDeletedID, id)
+	if w.tooLarge = w.tooLarge || size > maxReplaced; !w.tooLarge {
+		streamsync.Replace(w.command, key, s)
 	}
-	// XSETID cannot move the last ID below a deleted ID, or reset the greatest deleted ID.
-	want := u.after.State()
-	return u.state == want || !want.LastID.Less(later(u.state.MaxDeletedID, want.MaxDeletedID)) &&
-		(u.state.MaxDeletedID.IsZero() || !want.MaxDeletedID.IsZero())
-}
-
-// planTransient sets u.transient. It returns false if a pending entry cannot be claimed, because
-// the replica neither has its entry nor can add one.
-func (u *streamUpdate) planTransient() bool {
-	for _, p := range u.diff.Pending {
-		id := p.Item.ID
-		if u.before.State().LastID.Less(id) {
-			if _, found := u.after.Search(id); !found {
-				u.transient = append(u.transient, id)
-			}
-		} else if _, found := u.before.Search(id); !found {
-			return false
-		}
-	}
-	slices.SortFunc(u.transient, collection.StreamID.Compare)
-	u.transient = slices.Compact(u.transient)
-	return true
-}
-
-func later(a, b collection.StreamID) collection.StreamID {
-	if a.Less(b) {
-		return b
-	}
-	return a
-}
-
-func (u *streamUpdate) addEntries() {
-	transient := u.transient
-	addPlaceholder := func() {
-		u.command("XADD", u.key, transient[0].Append(nil), nil, nil)
-		transient = transient[1:]
-	}
-	var args [][]byte
-	for e := range u.after.From(u.after.Len() - u.diff.Added) {
-		for len(transient) > 0 && transient[0].Less(e.ID) {
-			addPlaceholder()
-		}
-		args = append(args[:0], u.key, e.ID.Append(nil))
-		for name, value := range e.Fields() {
-			args = append(args, name, value)
-		}
-		u.command("XADD", args...)
-	}
-	for len(transient) > 0 {
-		addPlaceholder()
-	}
-}
-
-// addConsumers creates the new groups and consumers.
-func (u *streamUpdate) addConsumers() {
-	for _, g := range u.diff.Groups {
-		if _, existed := u.before.Group(g.Name); !existed {
-			u.command("XGROUP", []byte("CREATE"), u.key, g.Name, number(0))
-		}
-	}
-	for _, c := range u.diff.Consumers {
-		u.command("XGROUP", []byte("CREATECONSUMER"), u.key, c.Group, c.Item)
-	}
-}
-
-// leading returns how many items at the start of a list belong in one command with the first.
-func leading[T any](items []collection.InGroup[T], alike func(a, b T) bool) int {
-	n := 1
-	for n < min(len(items), maxArgs) && bytes.Equal(items[n].Group, items[0].Group) && alike(items[0].Item, items[n].Item) {
-		n++
-	}
-	return n
-}
-
-func (u *streamUpdate) claim() {
-	for rest := u.diff.Pending; len(rest) > 0; {
-		p, n := rest[0].Item, leading(rest, func(a, b collection.PendingEntry) bool {
-			return bytes.Equal(a.Consumer, b.Consumer) && a.DeliveryTime == b.DeliveryTime && a.DeliveryCount == b.DeliveryCount
-		})
-		args := [][]byte{u.key, rest[0].Group, p.Consumer, number(0)}
-		for _, p := range rest[:n] {
-			args = append(args, p.Item.ID.Append(nil))
-		}
-		u.command("XCLAIM", append(args, []byte("TIME"), number(p.DeliveryTime), []byte("RETRYCOUNT"), number(p.DeliveryCount),
-			[]byte("FORCE"), []byte("JUSTID"))...)
-		rest = rest[n:]
-	}
-}
-
-func (u *streamUpdate) acknowledge() {
-	for rest := u.diff.Acknowledged; len(rest) > 0; {
-		n := leading(rest, func(_, _ collection.StreamID) bool { return true })
-		args := [][]byte{u.key, rest[0].Group}
-		for _, id := range rest[:n] {
-			args = append(args, id.Item.Append(nil))
-		}
-		u.command("XACK", args...)
-		rest = rest[n:]
-	}
-}
-
-// removeConsumers removes consumers and groups, along with their pending entries.
-func (u *streamUpdate) removeConsumers() {
-	for _, c := range u.diff.RemovedConsumers {
-		u.command("XGROUP", []byte("DELCONSUMER"), u.key, c.Group, c.Item)
-	}
-	for _, name := range u.diff.RemovedGroups {
-		u.command("XGROUP", []byte("DESTROY"), u.key, name)
-	}
-}
-
-func (u *streamUpdate) removeEntries() {
-	for _, id := range u.diff.Deleted {
-		u.add("XDEL", u.key, id.Append(nil))
-	}
-	if u.end("XDEL", u.key); u.diff.Trimmed {
-		u.command("XTRIM", u.key, []byte("MAXLEN"), number(int64(u.after.Len())))
-	}
-}
-
-// setIDs sets the state of the stream and then of its groups. The order matters because Redis 8
-// caps a group's entries-read at the stream's entries-added.
-func (u *streamUpdate) setIDs() {
-	if want := u.after.State(); u.state != want {
-		u.command("XSETID", u.key, want.LastID.Append(nil), []byte("ENTRIESADDED"), number(want.EntriesAdded),
-			[]byte("MAXDELETEDID"), want.MaxDeletedID.Append(nil))
-	}
-	for _, g := range u.diff.Groups {
-		u.command("XGROUP", []byte("SETID"), u.key, g.Name, g.LastID.Append(nil), []byte("ENTRIESREAD"), number(g.EntriesRead))
-	}
+	return false
 }

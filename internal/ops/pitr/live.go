@@ -173,13 +173,15 @@ func (l *liveRestore) writeAll(ctx context.Context) error {
 	return ctx.Err()
 }
 
+var errTooLarge = errors.New("the value is too large for one command; export the key with --match and load the result")
+
 // unwritable reports whether the cluster cannot accept the command, and if so counts a failure.
 func (l *liveRestore) unwritable(c raftfsm.KeyCommand) bool {
 	switch {
 	case c.DB >= l.Databases:
 		l.fail(fmt.Errorf("the cluster has only %d databases", l.Databases))
 	case slices.ContainsFunc(c.Args, func(arg []byte) bool { return int64(len(arg)) > l.MaxBytes }):
-		l.fail(errors.New("the value is too large for one command; export the key with --match and load the result"))
+		l.fail(errTooLarge)
 	default:
 		return false
 	}
@@ -202,6 +204,8 @@ func (l *liveRestore) write(ctx context.Context, batch []raftfsm.KeyCommand) err
 		case resp.Error(reply.Bytes()) == resp.ErrBusyKey:
 			l.executed++
 			existing = append(existing, batch[i])
+		case resp.Error(reply.Bytes()) == resp.ErrWork:
+			l.fail(errTooLarge)
 		case bytes.HasPrefix(reply.Bytes(), []byte("INDOUBT")):
 			sendErr = resp.Error(reply.Bytes())
 		default:

@@ -155,7 +155,7 @@ func (s *Stream) Append(id StreamID, fields [][]byte) bool {
 		return false
 	}
 	template := s.addTemplate(fields, 2)
-	from, step, size := 0, 1, 1
+	from, step, size := 0, 1, 1+binary.MaxVarintLen32
 	if template != 0 {
 		from, step = 1, 2
 	}
@@ -164,6 +164,9 @@ func (s *Stream) Append(id StreamID, fields [][]byte) bool {
 	}
 	var buf [512]byte
 	value := append(slices.Grow(buf[:0], size), template)
+	if template == 0 {
+		value = binary.AppendUvarint(value, uint64(len(fields)/2))
+	}
 	for i := from; i < len(fields); i += step {
 		value = appendString(value, fields[i])
 	}
@@ -190,6 +193,7 @@ func (s *Stream) Delete(from, to int) {
 // never changed or removed.
 const (
 	maxTemplates     = 32
+	maxTemplateSize  = 512  // in bytes
 	maxTemplateBytes = 2048 // for all templates of a stream
 )
 
@@ -230,7 +234,7 @@ func (s *Stream) AddTemplate(names [][]byte) bool {
 func (s *Stream) addTemplate(strings [][]byte, step int) (number byte) {
 	names := make([]byte, 0, 256)
 	for i := 0; i < len(strings); i += step {
-		if len(names)+len(strings[i]) > maxTemplateBytes {
+		if len(names)+len(strings[i]) >= maxTemplateSize {
 			return 0
 		}
 		names = appendString(names, strings[i])
@@ -264,12 +268,17 @@ type StreamEntry struct {
 	ID StreamID
 	// data is a block of values if the entry has a template, and of names and values otherwise.
 	template, data []byte
+	fields         int // number of fields, unless the entry has a template
 }
 
 func entryOf(elem, templates []byte) StreamEntry {
 	key, value := splitRecord(elem)
 	e := StreamEntry{data: value[1:]}
 	e.ID, _ = decodeID(key)
+	if value[0] == 0 {
+		n, size := binary.Uvarint(e.data)
+		e.fields, e.data = int(n), e.data[size:]
+	}
 	for range value[0] {
 		e.template, templates = first(templates)
 	}
@@ -280,13 +289,14 @@ func entryOf(elem, templates []byte) StreamEntry {
 // for each. It takes constant time.
 func (e *StreamEntry) Size() int { return len(e.template) + len(e.data) }
 
-// Len returns the number of fields. It takes time proportional to the result.
-func (e *StreamEntry) Len() (n int) {
-	for at := 0; at < len(e.data); at = after(e.data, at) {
+// TemplateSize returns the part of Size that the entry shares with others.
+func (e *StreamEntry) TemplateSize() int { return len(e.template) }
+
+// Len returns the number of fields. It takes constant time, apart from reading a template.
+func (e *StreamEntry) Len() int {
+	n := e.fields
+	for at := 0; at < len(e.template); at = after(e.template, at) {
 		n++
-	}
-	if e.template == nil {
-		return n / 2
 	}
 	return n
 }
@@ -312,10 +322,10 @@ func (e *StreamEntry) Fields() iter.Seq2[[]byte, []byte] {
 // Retain.
 func (e *StreamEntry) Retain() StreamEntry {
 	if len(e.data) > MaxRetainCopy {
-		return StreamEntry{ID: e.ID, template: slices.Clone(e.template), data: e.data}
+		return StreamEntry{ID: e.ID, template: slices.Clone(e.template), data: e.data, fields: e.fields}
 	}
 	both := slices.Concat(e.template, e.data)
-	retained := StreamEntry{ID: e.ID, data: both[len(e.template):]}
+	retained := StreamEntry{ID: e.ID, data: both[len(e.template):], fields: e.fields}
 	if e.template != nil {
 		retained.template = both[:len(e.template)]
 	}

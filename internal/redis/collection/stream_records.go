@@ -9,7 +9,8 @@ import (
 // like hash fields without a TTL and are ordered bytewise by key:
 //
 //	key                                   value
-//	ID                                    template number, strings    an entry
+//	ID                                    template number, values     an entry
+//	ID                                    0, count, names and values  an entry without a template
 //	tagState                              see stateRecord
 //	tagTemplates                          lists of field names        see Stream.Templates
 //	tagGroup 0 group                      entries read, last ID
