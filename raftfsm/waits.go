@@ -54,6 +54,7 @@ func (a *applier) endWaits(tx *store.Tx, id store.WaitID) {
 // Elements that waiters push to other keys are served afterward. Each waiter has its own work
 // budget and is released when it runs, so the number of steps is bounded by the number of waiters.
 func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all []store.Event) {
+	budget := a.work + serveWork
 	for len(events) > 0 {
 		var next []store.Event
 		keys, work := a.store.ReadyKeys(events)
@@ -63,7 +64,7 @@ func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all
 			for more := true; more; more = last != nil {
 				taken := a.store.Update(timestamp, seed, func(tx *store.Tx) {
 					if last = tx.NextWaiter(p, last); last != nil {
-						a.serveWaiter(tx, last, p.Key)
+						a.serveWaiter(tx, last, p.Key, a.work > budget)
 					}
 					a.work += tx.Work()
 				})
@@ -75,10 +76,18 @@ func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all
 	return all
 }
 
+// serveWork is the work after which the remaining waiters of a unit get as little data as possible.
+// Reading a stream does not consume it, so the amount of data alone would not bound their work.
+const serveWork = store.MaxWork / 4
+
 // serveWaiter runs and releases a waiter whose key is ready.
-func (a *applier) serveWaiter(tx *store.Tx, w *store.Waiter, key string) {
+func (a *applier) serveWaiter(tx *store.Tx, w *store.Waiter, key string, least bool) {
 	c := command.Call{Spec: a.lookup(w.Command), DB: w.DB, User: w.User}
-	c.Args = c.Spec.Do.Wait(w.Args).ForKey([]byte(key))
+	if wait := c.Spec.Do.Wait(w.Args); least && wait.Least != nil {
+		c.Args = wait.Least()
+	} else {
+		c.Args = wait.ForKey([]byte(key))
+	}
 	reply := a.write(tx, &c)
 	tx.RemoveWaiter(w.ID)
 	a.ended = append(a.ended, endedWait{id: w.ID, outcome: command.Replied, reply: reply})

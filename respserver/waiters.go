@@ -17,8 +17,9 @@ import (
 // reads to be woken, Waiters must also be one of the state machine's watchers. It is safe for
 // concurrent use.
 type Waiters struct {
-	cfg     WaitersConfig
-	reading atomic.Bool // mu.reads is not empty
+	cfg       WaitersConfig
+	reading   atomic.Bool  // mu.reads is not empty
+	readBytes atomic.Int64 // estimated memory of the blocked reads that exceed store.WaiterAllowance
 
 	mu struct {
 		sync.Mutex
@@ -171,7 +172,7 @@ func (c *client) runIfBlocking(s *step) bool {
 	switch {
 	case c.srv.cfg.Waiters == nil:
 	case s.kind == stepRead:
-		s.read = newBlockedRead(s.call.DB, wait)
+		s.read = &blockedRead{wait: wait}
 	default:
 		s.waiter = c.srv.cfg.Waiters.register(c.lc.interruptSleep)
 	}

@@ -15,7 +15,6 @@ import (
 
 // blockedRead holds the waiter state that is specific to reads.
 type blockedRead struct {
-	keys []databaseKey
 	wait command.Wait
 	// retry is the call to repeat. Its Spec is nil until the first attempt has found no data.
 	retry command.Call
@@ -83,14 +82,6 @@ func (w *Waiters) unwatch(x *waiter, key databaseKey) {
 	w.reading.Store(len(w.mu.reads) > 0)
 }
 
-func newBlockedRead(db int, wait command.Wait) *blockedRead {
-	b := &blockedRead{wait: wait, keys: make([]databaseKey, len(wait.Keys))}
-	for i, key := range wait.Keys {
-		b.keys[i] = databaseKey{db, string(key)}
-	}
-	return b
-}
-
 // attempt executes the read. The reply is a null array if the read should keep waiting.
 func (b *blockedRead) attempt(c *command.Call, r *store.Reader, o command.Observer) resp.Value {
 	if b.retry.Spec == nil {
@@ -102,7 +93,7 @@ func (b *blockedRead) attempt(c *command.Call, r *store.Reader, o command.Observ
 		return reply
 	}
 	reply := b.retry.Read(r, o)
-	if len(b.keys) == 1 && reply.IsError() && resp.Error(reply.Bytes()) == resp.ErrWrongType {
+	if len(b.wait.Keys) == 1 && reply.IsError() && resp.Error(reply.Bytes()) == resp.ErrWrongType {
 		return resp.NullArray // as in Redis, wait until the key has the right type again
 	}
 	return reply
@@ -110,12 +101,43 @@ func (b *blockedRead) attempt(c *command.Call, r *store.Reader, o command.Observ
 
 // runBlockedRead executes a segment that consists of one blocking read.
 func (c *client) runBlockedRead(s *step) {
+	size, w := readSize(s.call.Args, len(s.read.wait.Keys)), c.srv.cfg.Waiters
+	if size <= store.WaiterAllowance {
+		size = 0
+	}
+	defer w.readBytes.Add(-size)
+	if total := w.readBytes.Add(size); size == 0 || total <= store.MaxWaiterBytes {
+		c.repeatRead(s)
+	} else if c.beginReads() {
+		if c.readNextChunk(); s.reply.Kind() == resp.KindNullArray {
+			s.reply = resp.Err(resp.ErrTooManyBlocked)
+		}
+	}
+	c.encode(0, 1)
+}
+
+// readSize estimates the memory of a blocked read in bytes.
+func readSize(args [][]byte, keys int) int64 {
+	const keyOverhead = 300
+	size := keyOverhead * keys
+	for _, arg := range args {
+		size += len(arg)
+	}
+	return int64(size)
+}
+
+// repeatRead executes a blocking read until it finds data or stops waiting.
+func (c *client) repeatRead(s *step) {
+	keys := make([]databaseKey, len(s.read.wait.Keys))
+	for i, key := range s.read.wait.Keys {
+		keys[i] = databaseKey{s.call.DB, string(key)}
+	}
 	until, why := now()+s.read.wait.Timeout, wakeNone
 	// If a key changes just before a timeout or CLIENT UNBLOCK, the read gets one more attempt.
 	for changed := true; changed && !why.closes(); {
 		// Watch first, so that a change between the read and the sleep is not missed.
 		x := &waiter{read: s.read, result: make(chan waitResult, 1), wake: c.lc.interruptSleep}
-		for _, key := range s.read.keys {
+		for _, key := range keys {
 			c.srv.cfg.Waiters.watch(x, key)
 		}
 		if c.beginReads() {
@@ -125,7 +147,7 @@ func (c *client) runBlockedRead(s *step) {
 			why = c.awaitChange(x, until)
 			changed = why == wakeNone || len(x.result) > 0
 		}
-		for _, key := range s.read.keys {
+		for _, key := range keys {
 			c.srv.cfg.Waiters.unwatch(x, key)
 		}
 	}
@@ -135,7 +157,6 @@ func (c *client) runBlockedRead(s *step) {
 	case why == wakeError && s.reply.Kind() == resp.KindNullArray:
 		s.reply = errUnblockedReply
 	}
-	c.encode(0, 1)
 }
 
 // awaitChange waits until a key of a blocked read changes, in which case it returns wakeNone. until

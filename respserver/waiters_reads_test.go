@@ -2,6 +2,7 @@ package respserver_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -118,4 +119,21 @@ func TestBlockedReadMissesNoEntry(t *testing.T) {
 		q.want(fmt.Sprintf("XADD k %d f v", i+1), fmt.Sprintf("%d-0", i+1))
 		p.wantAll(fmt.Sprintf("[[k [[%d-0 [f v]]]]]", i+1))
 	}
+}
+
+// P7: The memory of blocked reads is bounded. Large reads still return the data that is available,
+// and do not lock out small ones.
+func TestBlockedReadsShareAMemoryBudget(t *testing.T) {
+	w := startFullStack(t)
+	p, q := w.dial(t), w.dial(t)
+	const keys = 60_000
+	large := slices.Concat(strings.Fields("XREAD BLOCK 0 STREAMS k"), slices.Repeat([]string{"none"}, keys), slices.Repeat([]string{"0"}, keys+1))
+	p.sendBlocking(w.testServer, 1, strings.Join(large, " "))
+	q.want(strings.Join(large, " "), "!ERR too many blocked clients")
+	q.sendBlocking(w.testServer, 2, readNew)
+	w.dial(t).want("XADD k 1 f v", "1-0")
+	p.wantAll("[[k [[1-0 [f v]]]]]")
+	q.wantAll("[[k [[1-0 [f v]]]]]")
+	q.want("DEL k", ":1")
+	q.sendBlocking(w.testServer, 1, strings.Join(large, " "))
 }

@@ -186,7 +186,7 @@ func (a *audit) loadStreams(t *testing.T) {
 		"stream:copied":   {100, []string{"f", copied}},
 		"stream:wide":     {100, numbered(64, "", "")},
 		"stream:fields":   {4, numbered(auditElements, "", "")},
-		"stream:template": {1000, []string{strings.Repeat("f", 2000), ""}},
+		"stream:template": {1000, []string{strings.Repeat("f", 500), ""}},
 		"stream:groups":   {4, []string{"f", "1"}},
 	} {
 		for i := range fixture.entries {

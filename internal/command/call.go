@@ -113,6 +113,8 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 			o.Applied(c, nil)
 		}
 		return reply
+	case c.LowMemory && c.Spec.Grows != nil && c.Spec.Grows(r, c.Args):
+		return resp.Err(outOfMemory(r))
 	case do.Apply != nil:
 		first := len(tx.Events())
 		if reply = do.Apply(tx, c.Args); tx.HasUnfinishedEdit() {
@@ -202,6 +204,10 @@ func (c *Call) Admit(r *store.Reader) error {
 	if !c.LowMemory || !c.Spec.Has(FlagDenyOOM) {
 		return nil
 	}
+	return outOfMemory(r)
+}
+
+func outOfMemory(r *store.Reader) error {
 	if limit := r.System().Settings.MaxMemory; limit > 0 && r.Used() > limit {
 		return resp.ErrOOM
 	}

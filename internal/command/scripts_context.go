@@ -48,7 +48,7 @@ func newScriptContext(c *Call, r *store.Reader, tx *store.Tx, o Observer) *Scrip
 // afterward and the script must be rolled back.
 func (sc *ScriptContext) Call(args [][]byte) resp.Value {
 	sc.r.Spend(scriptCallWork)
-	sc.inner = Call{DB: sc.db, Args: args, User: sc.outer.User, PriorArgs: sc.argCount}
+	sc.inner = Call{DB: sc.db, Args: args, User: sc.outer.User, LowMemory: sc.outer.LowMemory && !sc.allowOOM, PriorArgs: sc.argCount}
 	sc.argCount += int32(len(args))
 	c := &sc.inner
 	err := sc.resolve(c)

@@ -125,7 +125,7 @@ const maxEagerFields = 64
 func entryReply(e collection.StreamEntry) (reply resp.Value, work int64) {
 	n := e.Len()
 	if n > maxEagerFields {
-		return resp.Array(idReply(e.ID), lazyFields(e, n)), valueWork + argumentWork*int64(n)
+		return resp.Array(idReply(e.ID), lazyFields(e, n)), 4 * valueWork
 	}
 	values := make([]resp.Value, 2, 2+2*n)
 	for name, value := range e.Fields() {

@@ -37,7 +37,7 @@ func streamReadSpecs() []*Spec {
 			Since: "5.0.0", Complexity: "O(log N) for each entry returned",
 			Summary: "Delivers new or pending entries to a consumer in a group, optionally blocking until a new entry is available.",
 			Syntax:  "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
-			Do:      inGroup,
+			Do:      inGroup, Grows: readGrows,
 		},
 	}
 }
@@ -200,7 +200,26 @@ func waitForGroup(args [][]byte) Wait {
 	if !op.block {
 		return Wait{}
 	}
-	return Wait{Type: store.TypeStream, Keys: op.keys, Group: op.group, Timeout: op.timeout, ForKey: func([]byte) [][]byte { return args }}
+	return Wait{
+		Type: store.TypeStream, Keys: op.keys, Group: op.group, Timeout: op.timeout,
+		ForKey: func([]byte) [][]byte { return args },
+		Least: func() [][]byte { // the last COUNT before STREAMS takes effect
+			return slices.Insert(slices.Clone(args), len(args)-2*len(op.keys)-1, []byte("COUNT"), []byte("1"))
+		},
+	}
+}
+
+func readGrows(r *store.Reader, args [][]byte) bool {
+	op, err := parseXReadGroup(args)
+	if err != nil {
+		return false
+	}
+	for i, key := range op.keys {
+		if growsFullGroup(r, key, op.group, op.consumer, !op.noAck && string(op.ids[i]) == ">") {
+			return true
+		}
+	}
+	return false
 }
 
 func xreadgroup(tx *store.Tx, op xreadOp) resp.Value {

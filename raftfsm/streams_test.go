@@ -1,0 +1,135 @@
+package raftfsm_test
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/dice"
+	"github.com/holdfast/holdfast/raftfsm"
+)
+
+// A node that restores a snapshot has the same streams as one that applied the log, and later
+// commands have the same effect on both (P6).
+func TestSnapshotsHoldStreams(t *testing.T) {
+	seed := uint64(time.Now().UnixNano())
+	t.Logf("seed %d", seed)
+	r, twin, d := newWaitRig(t), newWaitRig(t), dice.New(seed)
+	both := func(lines ...[]string) {
+		t.Helper()
+		for _, line := range lines {
+			for _, node := range []*waitRig{r, twin} {
+				if q, ok := parseRequest(node.table, line); ok && q.Spec.Do.Logged() {
+					node.submit(q)
+				}
+			}
+		}
+	}
+	both(
+		strings.Fields("XGROUP CREATE empty g $ MKSTREAM"),
+		strings.Fields("XADD wide 1"+strings.Repeat(" f v", 1000)),
+		strings.Fields("XADD last 18446744073709551615-18446744073709551615 f v"),
+		strings.Fields("PEXPIRE last 1000000"),
+	)
+	for i := range 100 { // more lists of field names than there are templates
+		both(strings.Fields(fmt.Sprintf("XADD templates MAXLEN 80 1-* f%d v", i%50)))
+	}
+	for range 10 {
+		both(d.StreamCommands(100)...)
+		encoded := twin.snapshot()
+		if err := twin.restore(encoded); err != nil {
+			t.Fatal(err)
+		}
+		if twin.fsm.Digest() != r.fsm.Digest() || !bytes.Equal(twin.snapshot(), encoded) || !twin.digestIsValid() {
+			t.Fatal("the restored state differs")
+		}
+	}
+}
+
+// Loading an export into Redis gives the same streams as executing the original commands there.
+func TestRedisLoadsExportedStreams(t *testing.T) {
+	seed := uint64(time.Now().UnixNano())
+	t.Logf("seed %d", seed)
+	table, d := fullTable(t), dice.New(seed)
+	original := testkit.MustDial(t, testkit.StartRedis(t).Addr())
+	l := &recorded{entries: []*raft.Log{{Index: 1, Term: 1, Type: raft.LogCommand, Data: raftfsm.EstablishEntry(wall, "c1", settings)}}}
+	for _, line := range append(d.StreamCommands(1000), strings.Fields("XGROUP CREATE empty g $ MKSTREAM")) {
+		if q, ok := parseRequest(table, line); ok && q.Spec.Do.Logged() {
+			_, _ = original.Do(line...) // many of the commands fail
+			l.add(wall, nil, q)
+		}
+	}
+	var export bytes.Buffer
+	if _, err := l.replayAll(t, table.ByName, raftfsm.ReplayOptions{At: wall}).WriteCommands(&export); err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "appendonly.aof"), export.Bytes(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	loaded := testkit.MustDial(t, testkit.StartRedis(t, "--dir", dir, "--appendonly", "yes").Addr())
+	for _, key := range []string{"t1", "t2", "t3", "empty"} {
+		for _, read := range []string{"XINFO STREAM %s", "XRANGE %s - +", "XINFO CONSUMERS %s g", "XPENDING %s g - + 1000", "XPENDING %s G2 - + 1000"} {
+			args := strings.Fields(fmt.Sprintf(read, key))
+			got, _ := loaded.Do(args...)
+			if want, _ := original.Do(args...); !dice.Equivalent(args, got, want) {
+				t.Errorf("%s:\n got %s\nwant %s", args, got, want)
+			}
+		}
+	}
+}
+
+// P7: Waking many consumers delivers a bounded number of entries, but at least one to each.
+func TestServingConsumersIsBounded(t *testing.T) {
+	testkit.SkipIfRace(t)
+	const groups, entries = 100, 5000
+	r := newWaitRig(t)
+	for i := range uint64(groups) {
+		r.do(0, fmt.Sprintf("XGROUP CREATE s g%d $ MKSTREAM", i))
+		r.do(i+1, fmt.Sprintf("XREADGROUP GROUP g%d c COUNT 1000000 BLOCK 0 STREAMS s >", i))
+	}
+	r.submit(transaction(nil, slices.Repeat([]command.Request{r.request(0, "XADD s 1-* f v")}, entries)...))
+	served := r.waits.take()
+	if delivered := strings.Count(strings.Join(served, ""), "1-"); len(served) != groups || delivered < entries+groups-1 || delivered > 5*entries {
+		t.Errorf("%d consumers received %d entries", len(served), delivered)
+	}
+}
+
+// When memory is low, a consumer group can be drained, but cannot grow without limit.
+func TestGroupsDoNotGrowWhenMemoryIsLow(t *testing.T) {
+	testkit.SkipIfRace(t)
+	r := newWaitRig(t)
+	r.submit(transaction(nil, slices.Repeat([]command.Request{r.request(0, "XADD s 1-* f v")}, 11_000)...))
+	r.do(0, "XGROUP CREATE s g 0")
+	for _, step := range []struct {
+		line    string
+		refused bool
+	}{
+		{"XREADGROUP GROUP g c COUNT 9999 STREAMS s >", false},
+		{"XREADGROUP GROUP g c COUNT 1 STREAMS s >", true},
+		{"EVAL return(redis.call('xreadgroup','group','g','c','streams','s','>')) 0", true},
+		{"XREADGROUP GROUP g new COUNT 1 STREAMS s 0", true},
+		{"XCLAIM s g c 0 1-10000 FORCE", true},
+		{"XAUTOCLAIM s g new 0 -", true},
+		{"XAUTOCLAIM s g c 0 -", false},
+		{"XREADGROUP GROUP g c COUNT 1 STREAMS s 0", false},
+		{"XREADGROUP GROUP g c COUNT 1 NOACK STREAMS s >", false},
+		{"XACK s g 1-0", false},
+		{"XREADGROUP GROUP g c COUNT 1 STREAMS s >", false},
+	} {
+		q := r.request(0, step.line)
+		q.LowMemory = true
+		if reply := r.submit(q).Requests[0].Reply; reply.IsError() != step.refused || step.refused && !bytes.HasPrefix(reply.Bytes(), []byte("OOM ")) {
+			t.Errorf("%s: got %q, want refused = %t", step.line, reply.Bytes(), step.refused)
+		}
+	}
+}
