@@ -164,20 +164,13 @@ func (s *streamEdit) trim(t *trimRule) int {
 }
 
 // roundToNodes returns how many of the first n entries approximate trimming removes. The result
-// must be the same throughout the cluster, so it cannot depend on how the entries are stored. To
+// must be the same throughout the cluster, so it cannot depend on block boundaries. To
 // emulate Redis's stream nodes, trimming stops at a multiple of nodeEntries, counted from the first
 // entry ever added, unless that would keep more than nodeBytes of excess entries.
 func (s *streamEdit) roundToNodes(n int) int {
 	partial := min(int((s.State().EntriesAdded-int64(s.Len()-n))%nodeEntries), n)
-	s.tx.Spend(searchWork + readWork*int64(partial))
-	left, size := partial, 0
-	for e := range s.From(n - partial) {
-		if left--; left < 0 {
-			break
-		}
-		if size += e.Size(); size > nodeBytes {
-			return n
-		}
+	if s.tx.Spend(searchWork); s.StoredSize(n-partial, n) > nodeBytes {
+		return n
 	}
 	return n - partial
 }

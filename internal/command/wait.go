@@ -18,8 +18,8 @@ type Wait struct {
 	Timeout time.Duration
 	// ForKey returns the call to execute when the given key is ready. It is set for writes.
 	ForKey func(key []byte) [][]byte
-	// Least, if not nil, returns a call that takes as little data as possible. It replaces ForKey if
-	// earlier waiters have used up the work budget.
+	// Least, if not nil, returns a call that takes as little data as possible. It replaces ForKey
+	// if earlier waiters have used up the work budget.
 	Least func() [][]byte
 	// Resume returns the call to repeat whenever a key changes, given the state in which the call
 	// found no data. It is set for reads.

@@ -208,7 +208,7 @@ happens to consumer groups in a failover. Two results are implementation-specifi
 
 - **Approximate trimming** (` + "`~`" + `) is deterministic. It never removes more than exact trimming would,
   or more than LIMIT, which defaults to 10,000. Unless it reaches LIMIT, it leaves fewer than 100
-  excess entries, whose fields total at most 4 KiB. The directives stream-node-max-entries and
+  excess entries, whose values total at most 4 KiB. The directives stream-node-max-entries and
   stream-node-max-bytes do not change these numbers.
 - **XINFO STREAM** derives radix-tree-keys and radix-tree-nodes from the number of entries.
 

@@ -116,6 +116,10 @@ func (s *Stream) IDAt(i int) StreamID {
 	return id
 }
 
+// StoredSize returns the size in bytes of the entries in [from, to), without the field names that
+// they share. It takes O(log n) time and does not depend on block boundaries.
+func (s *Stream) StoredSize(from, to int) int { return s.t.bytesBefore(to) - s.t.bytesBefore(from) }
+
 // FirstID returns the ID of the first entry, or 0-0 if there is none.
 func (s *Stream) FirstID() StreamID {
 	if s.len == 0 {

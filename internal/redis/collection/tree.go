@@ -344,6 +344,19 @@ func (t *tree) at(position int) []byte {
 	return elem
 }
 
+// bytesBefore returns the packed size of the elements before the given position.
+func (t *tree) bytesBefore(position int) (size int) {
+	s := &t.root
+	for s.node != nil {
+		i, before := s.node.childAt(position)
+		for j := range i {
+			size += s.node.children[j].bytes
+		}
+		s, position = &s.node.children[i], position-before
+	}
+	return size + skip(s.block, position)
+}
+
 // forward calls fn for each element, starting at the given index. If fn returns false, forward
 // stops and returns false.
 func (s *subtree) forward(from int, fn func(elem []byte) bool) bool {
