@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/dice"
 	"github.com/holdfast/holdfast/internal/testkit/differential"
 	"github.com/holdfast/holdfast/internal/testkit/verify"
@@ -244,22 +245,29 @@ func (c *cluster) keys() (map[string]string, error) {
 			return nil, fmt.Errorf("KEYS on %s: %v %w", m.ID, replies, err)
 		}
 		for _, key := range replies[1].Strings() {
-			reads := [][]string{{"GET", key}, {"LRANGE", key, "0", "-1"}, {"HGETALL", key}, {"SMEMBERS", key}, {"ZRANGE", key, "0", "-1", "WITHSCORES"}}
-			values, err := conn.Pipeline(append(reads, []string{"PEXPIRETIME", key}, differential.StreamQuery(key))...)
-			if err != nil {
+			if keys[fmt.Sprintf("key %q in database %s", key, db)], err = describeKey(conn.Pipeline, key); err != nil {
 				return nil, err
 			}
-			fields := []string{values[len(reads)].String()}
-			for i, read := range reads {
-				if values[i].Err() == nil { // the other reads fail with WRONGTYPE
-					fields = append(fields, dice.Normalize(read, values[i]))
-				}
-			}
-			if info := values[len(reads)+1]; info.Err() == nil {
-				fields = append(fields, fmt.Sprint(differential.DescribeStream(info, differential.Copied)))
-			}
-			keys[fmt.Sprintf("key %q in database %s", key, db)] = strings.Join(fields, " ")
 		}
 	}
 	return keys, nil
+}
+
+// describeKey returns the expire time and the value of a key of any type.
+func describeKey(pipeline func(commands ...[]string) ([]testkit.Reply, error), key string) (string, error) {
+	reads := [][]string{{"GET", key}, {"LRANGE", key, "0", "-1"}, {"HGETALL", key}, {"SMEMBERS", key}, {"ZRANGE", key, "0", "-1", "WITHSCORES"}}
+	values, err := pipeline(append(reads, []string{"PEXPIRETIME", key}, differential.StreamQuery(key))...)
+	if err != nil {
+		return "", err
+	}
+	fields := []string{values[len(reads)].String()}
+	for i, read := range reads {
+		if values[i].Err() == nil { // the other reads fail with WRONGTYPE
+			fields = append(fields, dice.Normalize(read, values[i]))
+		}
+	}
+	if info := values[len(reads)+1]; info.Err() == nil {
+		fields = append(fields, fmt.Sprint(differential.DescribeStream(info, differential.Copied)))
+	}
+	return strings.Join(fields, " "), nil
 }
