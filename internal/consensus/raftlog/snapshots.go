@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -20,7 +19,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/security/seal"
-	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
@@ -72,7 +70,7 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //n
 	}
 	// Raft names a snapshot after its index and the current millisecond. Without this delay, a
 	// repeated SAVE on a fast disk could reuse the previous snapshot's name.
-	clock.Sleep(context.Background(), time.Millisecond)
+	time.Sleep(time.Millisecond) //nolint:forbidigo // waits for the clock itself
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sink, err := s.SnapshotStore.Create(version, index, term, c, configIndex, trans)
