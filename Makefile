@@ -117,7 +117,7 @@ test-full: deps ## do a full test run (HOLDFAST_FULL=1); takes up to 90 minutes 
 	$(WITH_ORACLES) $(WITH_BINARY) time HOLDFAST_FULL=1 $(INTEGRATION) -timeout 40m -v ./integration/...
 
 test-newer: ## compare with Redis 7.2, Redis 8 and Valkey 9, installed with micromamba; part of test-full
-	$(WITH_ORACLES) $(WITH_BINARY) $(INTEGRATION) -v -run NewerServers ./internal/command ./integration/compat
+	$(WITH_ORACLES) $(WITH_BINARY) $(INTEGRATION) -v -run NewerServers ./internal/command ./respserver ./integration/compat
 
 deps: ## install test dependencies (Debian packages, Node modules)
 	@deploy/test-deps.sh
