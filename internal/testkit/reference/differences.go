@@ -49,6 +49,7 @@ var Data = Differences{
 	"hincrbyfloat":            {"arguments": "the increment is named \"number\" to indicate its type"},
 	"hscan":                   {"arguments": "NOVALUES was added after Redis 7.0"},
 	"incrbyfloat":             {"arguments": "the increment is named \"number\" to indicate its type"},
+	"restore":                 {"arguments": "APPEND is an extension that restores a large stream in parts"},
 	"set":                     {"arguments": "Redis 8.4 added IFEQ, IFNE, IFDEQ and IFDNE"},
 	"setbit":                  {"arguments": "the value is documented as a string, as in other commands"},
 }
