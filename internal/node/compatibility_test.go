@@ -223,7 +223,7 @@ The following behavior differs from Redis:
   served before any later command, as in Redis.
 - Changing a consumer group, as XREADGROUP and XACK do, aborts transactions that WATCH the stream
   and invalidates it in client-side caches.
-- NOGROUP errors truncate key names that are longer than 8 bytes.
+- NOGROUP errors truncate key and group names that are longer than 8 bytes.
 `
 
 // writeDescriptions lists the differences between Holdfast's COMMAND output and redis-server's.

@@ -57,9 +57,9 @@ func UnknownClaimOption(arg []byte) Error {
 }
 
 // NoKeyOrGroup returns the error for a consumer group that does not exist, where the key may not
-// exist either. The key is redacted.
+// exist either. Both names are redacted.
 func NoKeyOrGroup(key, group []byte) Error {
-	return Error("NOGROUP No such key " + quoted(Redact(key)) + " or consumer group " + quoted(group))
+	return Error("NOGROUP No such key " + quoted(Redact(key)) + " or consumer group " + quoted(Redact(group)))
 }
 
 // NoGroupToRead is like NoKeyOrGroup, but for XREADGROUP.
@@ -67,9 +67,9 @@ func NoGroupToRead(key, group []byte) Error {
 	return NoKeyOrGroup(key, group) + " in XREADGROUP with GROUP option"
 }
 
-// NoGroup returns the error for a stream that lacks a consumer group. The key is redacted.
+// NoGroup returns the error for a stream that lacks a consumer group. Both names are redacted.
 func NoGroup(key, group []byte) Error {
-	return Error("NOGROUP No such consumer group " + quoted(group) + " for key name " + quoted(Redact(key)))
+	return Error("NOGROUP No such consumer group " + quoted(Redact(group)) + " for key name " + quoted(Redact(key)))
 }
 
 // StreamNameTooLong returns the error for the name of a consumer group or consumer that exceeds the
