@@ -66,6 +66,11 @@ var determinism = []edit{
 	{"internal/runtime/maps/table.go", "typ.Hasher(", "simHasher(typ)(", true},
 	{"internal/runtime/maps/runtime.go", "typ.Hasher(", "simHasher(typ)(", true},
 	{"internal/runtime/maps/runtime_fast64.go", "typ.Hasher(", "simHasher(typ)(", true},
+	// A select starts its timers in lock order, and each timer then draws a random number. Sort
+	// channels by age, because their addresses depend on the garbage collector.
+	after("runtime/chan.go", "bubble   *synctestBubble", "; simSerial uintptr"),
+	after("runtime/chan.go", "c.elemtype = elem", "; sim.channels++; c.simSerial = sim.channels"),
+	after("runtime/select.go", "func (c *hchan) sortkey() uintptr {", "return c.simSerial;"),
 }
 
 const generatedCalls = "syscall/zsyscall_linux_" + runtime.GOARCH + ".go"
