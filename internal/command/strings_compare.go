@@ -18,7 +18,7 @@ func compareSpecs() []*Spec {
 		{
 			Name: "delex", Arity: -2, Flags: FlagFast, Since: "8.4.0", Newer: true, Complexity: perByte,
 			Keys:    []Keys{{Flags: KeyRW | KeyDelete | KeyVariableFlags, First: 1, Step: 1, Vary: delExKeyFlags}},
-			Summary: "Deletes a key, optionally only if a condition on its string value or digest holds.",
+			Summary: "Deletes a key. The deletion can be made conditional on the key's string value or digest.",
 			Syntax:  "key [" + comparisonSyntax + "]",
 			Do:      Writes(parseDelEx, deleteIf(resp.ErrConditionType)),
 		},

@@ -55,7 +55,7 @@ func setSpecs() []*Spec {
 		{
 			Name: "msetex", Arity: -4, Flags: FlagDenyOOM | FlagMovableKeys, Keys: []Keys{{Flags: KeyOW | KeyUpdate, First: 1, KeyNum: 1, Step: 2}},
 			Since: "8.4.0", Newer: true, Tips: perShard("all_succeeded"), Complexity: perKey,
-			Summary: "Atomically stores strings at multiple keys, optionally with a TTL or only if all or none of the keys exist.",
+			Summary: "Atomically stores strings at multiple keys, optionally with a TTL. NX requires that none of the keys exist, and XX that all of them do.",
 			Syntax:  "numkeys key value [key value ...] [NX | XX] " + setExpirySyntax,
 			Do:      Writes(parseMSetEx, msetEx),
 		},

@@ -216,8 +216,9 @@ The following behavior differs from Redis:
 
 - Generated IDs, delivery times and idle times are based on [cluster time](../consistency.md).
 - XREADGROUP and XAUTOCLAIM return fewer entries than requested if delivering all of them would
-  delay other commands for too long. One call returns at most about 15,000 small entries. Repeat the
-  call to get the rest. If many blocked consumers are woken at once, some may get only one entry.
+  delay other commands for too long. One call returns at most about 15,000 small entries. Call the
+  command again for the rest, advancing the ID or cursor as usual. If many blocked consumers are
+  woken at once, some may get only one entry.
 - A blocked XREAD reads the stream again after it has changed, so it may return several new entries
   at once, and does not return an entry that was removed in the meantime. A blocked XREADGROUP is
   served before any later command, as in Redis.

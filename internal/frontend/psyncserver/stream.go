@@ -184,7 +184,7 @@ func (s *stream) encode() {
 		}
 		if s.out = s.writer.group(s.out, q.changes); s.writer.tooLarge {
 			s.out = nil
-			s.end("a large stream key was replaced as a whole")
+			s.end("a stream key is too large to send with RESTORE")
 			return
 		}
 		queue[i] = queued{} // release the values

@@ -173,7 +173,7 @@ func (l *liveRestore) writeAll(ctx context.Context) error {
 	return ctx.Err()
 }
 
-var errTooLarge = errors.New("the value is too large for one command; export the key with --match and load the result")
+var errTooLarge = errors.New("the value is too large for one command; use holdfast export --match, delete the existing key, and load the export with redis-cli --pipe")
 
 // unwritable reports whether the cluster cannot accept the command, and if so counts a failure.
 func (l *liveRestore) unwritable(c raftfsm.KeyCommand) bool {

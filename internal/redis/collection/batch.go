@@ -54,8 +54,8 @@ func (t *tree) mergeAll(names [][]byte, remove bool) {
 }
 
 // SetAll sets the fields in pairs, which holds alternating names and values. It returns the number
-// of new fields. As in Redis 7.2, more than MaxSmallFields pairs do not keep their order, even if
-// they have few distinct names.
+// of new fields. As in Redis 7.2, insertion order is not preserved if there are more than
+// MaxSmallFields pairs, even if many of the names are duplicates.
 func (h *Hash) SetAll(pairs [][]byte) (added int) {
 	before := h.Len()
 	if len(pairs)/2 > MaxSmallFields {

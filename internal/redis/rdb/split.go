@@ -9,9 +9,10 @@ import (
 
 // Split makes Next return a large collection as consecutive records of about partSize encoded bytes
 // each, so that the Stream's size limit applies to each part instead of the whole collection. Every
-// part is a valid payload, except that only Record.Commands can read the parts of a stream, whose
-// last part holds all of its groups. If a part is unsupported, it is the key's last one. A
-// collection that is encoded as a single string, such as a listpack, is never split.
+// part is a valid payload unless the key is a Redis stream, in which case only Record.Commands can
+// read the parts, and the last part holds all consumer groups. An unsupported part is always the
+// last part returned for its key. A collection that is encoded as a single string, such as a
+// listpack, is never split.
 func (s *Stream) Split(partSize int) { s.partSize = partSize }
 
 // remainder describes the unread part of a collection.

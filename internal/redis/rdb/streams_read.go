@@ -53,9 +53,9 @@ const (
 // already in s, except that the last ID never decreases. Idempotent producers are dropped.
 //
 // LoadStream calls spend with the cost of each step, in nominal nanoseconds, before taking it. It
-// returns the error of spend, ErrFormat, an UnsupportedError, or ErrTooLarge if the budget does not
-// suffice for decompression or the fields of an entry exceed maxEntry bytes. s must not be used
-// after an error.
+// returns ErrTooLarge if decompression would exceed the budget or an entry's fields exceed maxEntry
+// bytes. It may also return ErrFormat, an UnsupportedError, or an error from spend. s must not be
+// used after an error.
 func (r *Reader) LoadStream(s *collection.Stream, maxEntry int64, spend func(work int64) error) error {
 	l := streamLoader{Reader: r, to: s, maxEntry: maxEntry, spend: spend}
 	return l.load(false, false)
