@@ -130,6 +130,10 @@ func TestAOFCommandsAreReplayed(t *testing.T) {
 				"XCLAIM s g c 0 2-1 TIME 4102444800123 RETRYCOUNT 1 FORCE JUSTID LASTID 2-1", "XTRIM s MINID = 3-1 LIMIT 1"),
 			[]string{"0 s [3-1 g:2 1-1@1700000000000 2-1@4102444800123]"},
 		},
+		"last ID below a deleted ID": { // Redis 7.0 allows this, but 7.2 does not
+			commands("XADD s 1-1 f v", "XADD s 9-1 f v", "XDEL s 9-1", "XSETID s 1-1", "XADD s 2-1 f v"),
+			[]string{"0 s [1-1 2-1]"},
+		},
 		"new stream commands": {
 			commands("XADD s 1-1 f v", "XADD s IDMP p m 2-1 f v", "XADD s IDMP p m * f v", "XADD s IDMPAUTO p ACKED 3-1 f v",
 				"XADD s NOMKSTREAM KEEPREF MAXLEN = 3 LIMIT 1 4-1 LIMIT v", "XDELEX s KEEPREF IDS 1 3-1", "XCFGSET s IDMP-MAXSIZE 5",
