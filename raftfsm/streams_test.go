@@ -92,15 +92,34 @@ func TestRedisLoadsExportedStreams(t *testing.T) {
 func TestServingConsumersIsBounded(t *testing.T) {
 	testkit.SkipIfRace(t)
 	const groups, entries = 100, 5000
+	streams := strings.Repeat("s ", 500) + strings.Repeat("> ", 500) // COUNT applies to each of them
 	r := newWaitRig(t)
 	for i := range uint64(groups) {
 		r.do(0, fmt.Sprintf("XGROUP CREATE s g%d $ MKSTREAM", i))
-		r.do(i+1, fmt.Sprintf("XREADGROUP GROUP g%d c COUNT 1000000 BLOCK 0 STREAMS s >", i))
+		r.do(i+1, fmt.Sprintf("XREADGROUP GROUP g%d c COUNT 1000000 BLOCK 0 STREAMS %s", i, streams))
 	}
 	r.submit(transaction(nil, slices.Repeat([]command.Request{r.request(0, "XADD s 1-* f v")}, entries)...))
 	served := r.waits.take()
 	if delivered := strings.Count(strings.Join(served, ""), "1-"); len(served) != groups || delivered < entries+groups-1 || delivered > 5*entries {
 		t.Errorf("%d consumers received %d entries", len(served), delivered)
+	}
+}
+
+// Reads of a large backlog in one transaction return fewer entries instead of failing.
+func TestDeliveriesShareTheWorkOfATransaction(t *testing.T) {
+	testkit.SkipIfRace(t)
+	r := newWaitRig(t)
+	r.submit(transaction(nil, slices.Repeat([]command.Request{r.request(0, "XADD s 1-* f v")}, 11_000)...))
+	var reads []command.Request
+	for i := range 5 {
+		r.do(0, fmt.Sprintf("XGROUP CREATE s g%d 0", i))
+		reads = append(reads, r.request(0, fmt.Sprintf("XREADGROUP GROUP g%d c STREAMS s >", i)))
+	}
+	replies := r.submit(transaction(nil, reads...)).Requests[0].Reply.Elems()
+	for i := range reads {
+		if replies[i].IsError() {
+			t.Errorf("read %d: %s", i, replies[i].Bytes())
+		}
 	}
 }
 
@@ -110,21 +129,30 @@ func TestGroupsDoNotGrowWhenMemoryIsLow(t *testing.T) {
 	r := newWaitRig(t)
 	r.submit(transaction(nil, slices.Repeat([]command.Request{r.request(0, "XADD s 1-* f v")}, 11_000)...))
 	r.do(0, "XGROUP CREATE s g 0")
+	crowd := []command.Request{r.request(0, "XGROUP CREATE s crowded 0")}
+	for i := range 10_000 {
+		crowd = append(crowd, r.request(0, fmt.Sprint("XGROUP CREATECONSUMER s crowded c", i)))
+	}
+	r.submit(transaction(nil, crowd...))
 	for _, step := range []struct {
 		line    string
 		refused bool
 	}{
-		{"XREADGROUP GROUP g c COUNT 9999 STREAMS s >", false},
+		{"XREADGROUP GROUP g c COUNT 10000 STREAMS s >", false},
 		{"XREADGROUP GROUP g c COUNT 1 STREAMS s >", true},
 		{"EVAL return(redis.call('xreadgroup','group','g','c','streams','s','>')) 0", true},
-		{"XREADGROUP GROUP g new COUNT 1 STREAMS s 0", true},
+		{"XREADGROUP GROUP g new COUNT 1 STREAMS s 0", false},
 		{"XCLAIM s g c 0 1-10000 FORCE", true},
-		{"XAUTOCLAIM s g new 0 -", true},
+		{"XAUTOCLAIM s g newer 0 -", false},
+		{"XAUTOCLAIM s crowded new 0 -", true},
+		{"XREADGROUP GROUP crowded new COUNT 1 STREAMS s 0", true},
+		{"XREADGROUP GROUP crowded c1 COUNT 1 STREAMS s >", false},
 		{"XAUTOCLAIM s g c 0 -", false},
 		{"XREADGROUP GROUP g c COUNT 1 STREAMS s 0", false},
 		{"XREADGROUP GROUP g c COUNT 1 NOACK STREAMS s >", false},
 		{"XACK s g 1-0", false},
 		{"XREADGROUP GROUP g c COUNT 1 STREAMS s >", false},
+		{"EVAL redis.call('del','k')return(redis.call('xreadgroup','group','g','c','streams','s','>')) 0", false},
 	} {
 		q := r.request(0, step.line)
 		q.LowMemory = true

@@ -84,7 +84,7 @@ const serveWork = store.MaxWork / 4
 func (a *applier) serveWaiter(tx *store.Tx, w *store.Waiter, key string, least bool) {
 	c := command.Call{Spec: a.lookup(w.Command), DB: w.DB, User: w.User}
 	if wait := c.Spec.Do.Wait(w.Args); least && wait.Least != nil {
-		c.Args = wait.Least()
+		c.Args = wait.Least([]byte(key))
 	} else {
 		c.Args = wait.ForKey([]byte(key))
 	}

@@ -48,7 +48,9 @@ func newScriptContext(c *Call, r *store.Reader, tx *store.Tx, o Observer) *Scrip
 // afterward and the script must be rolled back.
 func (sc *ScriptContext) Call(args [][]byte) resp.Value {
 	sc.r.Spend(scriptCallWork)
-	sc.inner = Call{DB: sc.db, Args: args, User: sc.outer.User, LowMemory: sc.outer.LowMemory && !sc.allowOOM, PriorArgs: sc.argCount}
+	// As in Redis, low memory does not interrupt a script that has already written.
+	lowMemory := sc.outer.LowMemory && !sc.allowOOM && !sc.wrote
+	sc.inner = Call{DB: sc.db, Args: args, User: sc.outer.User, LowMemory: lowMemory, PriorArgs: sc.argCount}
 	sc.argCount += int32(len(args))
 	c := &sc.inner
 	err := sc.resolve(c)
@@ -108,7 +110,7 @@ func (sc *ScriptContext) resolve(c *Call) error {
 		return resp.ErrReadOnly
 	case spec.IsWrite() && sc.outer.User != "" && sc.checkWritable() != nil:
 		return sc.checkWritable()
-	case sc.outer.LowMemory && spec.Has(FlagDenyOOM) && !sc.wrote && !sc.allowOOM:
+	case c.LowMemory && spec.Has(FlagDenyOOM):
 		return resp.ErrOOM
 	case sc.outer.ClusterMode:
 		return sc.checkSlot(c)

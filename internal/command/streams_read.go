@@ -203,8 +203,9 @@ func waitForGroup(args [][]byte) Wait {
 	return Wait{
 		Type: store.TypeStream, Keys: op.keys, Group: op.group, Timeout: op.timeout,
 		ForKey: func([]byte) [][]byte { return args },
-		Least: func() [][]byte { // the last COUNT before STREAMS takes effect
-			return slices.Insert(slices.Clone(args), len(args)-2*len(op.keys)-1, []byte("COUNT"), []byte("1"))
+		Least: func(key []byte) [][]byte { // the last COUNT before STREAMS takes effect
+			options := args[:len(args)-2*len(op.keys)-1]
+			return slices.Concat(options, [][]byte{[]byte("COUNT"), []byte("1"), []byte("STREAMS"), key, []byte(">")})
 		},
 	}
 }
@@ -258,8 +259,9 @@ type deliveryBudget struct {
 	until int64 // the work at which the budget is spent
 }
 
+// newDeliveryBudget leaves half of the remaining work for the transaction's later commands.
 func newDeliveryBudget(tx *store.Tx) deliveryBudget {
-	return deliveryBudget{tx: tx, until: tx.Work() + store.MaxWork/2}
+	return deliveryBudget{tx: tx, until: tx.Work() + tx.Left()/2}
 }
 
 func (b deliveryBudget) spent() bool { return b.tx.Work() > b.until || b.tx.Left() < 0 }

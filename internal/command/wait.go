@@ -20,7 +20,7 @@ type Wait struct {
 	ForKey func(key []byte) [][]byte
 	// Least, if not nil, returns a call that takes as little data as possible. It replaces ForKey
 	// if earlier waiters have used up the work budget.
-	Least func() [][]byte
+	Least func(key []byte) [][]byte
 	// Resume returns the call to repeat whenever a key changes, given the state in which the call
 	// found no data. It is set for reads.
 	Resume func(r *store.Reader) [][]byte

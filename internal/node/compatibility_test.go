@@ -220,8 +220,12 @@ The following behavior differs from Redis:
   command again for the rest, advancing the ID or cursor as usual. If many blocked consumers are
   woken at once, some may get only one entry.
 - A blocked XREAD reads the stream again after it has changed, so it may return several new entries
-  at once, and does not return an entry that was removed in the meantime. A blocked XREADGROUP is
-  served before any later command, as in Redis.
+  at once, and does not return an entry that was removed in the meantime. After adding a stream's
+  final entry, set a TTL instead of deleting the key. A blocked XREADGROUP is served before any
+  later command, as in Redis.
+- If a consumer has more than about 100,000 pending entries, XGROUP DELCONSUMER exceeds the
+  [work limit](../consistency.md#command-limits), and so may XPENDING with IDLE. List the entries in
+  batches with plain XPENDING, and acknowledge or claim them first.
 - Changing a consumer group, as XREADGROUP and XACK do, aborts transactions that WATCH the stream
   and invalidates it in client-side caches.
 - NOGROUP errors truncate key and group names that are longer than 8 bytes.
