@@ -32,8 +32,6 @@ const (
 // low-space threshold.
 const reclaimShare = 8
 
-var errBusy = errors.New("a snapshot is already in progress")
-
 var errNoSpace = errors.New("not enough disk space for a snapshot")
 
 // A snapshot is triggered once replaying the log would take about 10 s or ten times as long as
@@ -52,33 +50,38 @@ type compaction struct {
 	space  *datadir.Space
 	leader *leadership
 
+	busy chan struct{} // a semaphore of capacity 1, held while a snapshot is in progress
+
 	mu      sync.Mutex
-	busy    bool
 	retryAt time.Duration // earliest time of the next attempt (clock.Mono)
 	stats   SnapshotStats
 
 	shortTrail atomic.Bool   // the last snapshot retained a shortened trailing log
 	lastWork   atomic.Uint64 // LogConfig.Work at the last snapshot
-	lastStats  raftlog.Stats // log stats at the last snapshot; owned by the goroutine that set busy
+	lastStats  raftlog.Stats // log stats at the last snapshot; owned by the goroutine that holds busy
 }
 
 func (c *compaction) statistics() SnapshotStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.stats
-	s.Running = c.busy
+	s.Running = len(c.busy) > 0
 	return s
 }
 
-// tryStart reports whether a snapshot may start now, and if so marks it as in progress.
-func (c *compaction) tryStart(now time.Duration) bool {
+// tryStart reports whether an automatic snapshot may start now, and if so acquires c.busy.
+func (c *compaction) tryStart() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.busy || now < c.retryAt {
+	if clock.Mono() < c.retryAt {
 		return false
 	}
-	c.busy = true
-	return true
+	select {
+	case c.busy <- struct{}{}:
+		return true
+	default:
+		return false
+	}
 }
 
 // staggered returns the snapshot threshold for the node at the given position in the configuration.
@@ -98,7 +101,7 @@ func positionOf(id string, r *raft.Raft) int {
 func (c *compaction) finish(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.busy = false
+	<-c.busy
 	c.stats.LastErr = err
 	if err != nil {
 		c.stats.Failed++
@@ -116,7 +119,7 @@ func (c *compaction) checkSpace() error {
 }
 
 func (c *compaction) maybeSnapshot(r *raft.Raft) {
-	if c.needed(r) && c.tryStart(clock.Mono()) {
+	if c.needed(r) && c.tryStart() {
 		c.snapshotUnless(r, c.checkSpace())
 	}
 }
@@ -147,7 +150,7 @@ func (c *compaction) reclaim() {
 	if c.space.Level() == datadir.SpaceOK {
 		minGain = max(minGain, need/4) // space is not low yet, so require a larger gain
 	}
-	if c.reclaimable(need) < minGain || !c.tryStart(clock.Mono()) {
+	if c.reclaimable(need) < minGain || !c.tryStart() {
 		return
 	}
 	var err error
@@ -169,8 +172,7 @@ func (c *compaction) reclaimable(need int64) int64 {
 	return free
 }
 
-// snapshotUnless starts a snapshot unless noSpace is non-nil. The caller must first have called
-// tryStart successfully.
+// snapshotUnless starts a snapshot unless noSpace is non-nil. The caller must hold c.busy.
 func (c *compaction) snapshotUnless(r *raft.Raft, noSpace error) {
 	if noSpace != nil {
 		c.host.log.Warn("failed to compact the log", "err", noSpace)
@@ -181,7 +183,8 @@ func (c *compaction) snapshotUnless(r *raft.Raft, noSpace error) {
 }
 
 // Snapshot takes a snapshot and truncates the log. It is not an error if nothing has changed since
-// the last snapshot. Canceling ctx does not abort the snapshot.
+// the last snapshot. If a snapshot is in progress, Snapshot waits for it and then takes another,
+// which includes the latest writes. Canceling ctx does not abort a snapshot.
 func (n *Node) Snapshot(ctx context.Context) error {
 	c := n.compaction
 	r := c.leader.raftNode()
@@ -191,11 +194,16 @@ func (n *Node) Snapshot(ctx context.Context) error {
 	case r == nil:
 		return errors.New("cannot take a snapshot before the cluster is bootstrapped")
 	}
-	if err := c.checkSpace(); err != nil {
-		return err
+	select {
+	case c.busy <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-c.host.ctx.Done():
+		return errClosed
 	}
-	if !c.tryStart(1<<63 - 1) {
-		return errBusy
+	if err := c.checkSpace(); err != nil {
+		<-c.busy
+		return err
 	}
 	done := make(chan error, 1)
 	// Truncate at least the first entry, so that an empty node must start from this snapshot. This
@@ -213,7 +221,7 @@ func (n *Node) Snapshot(ctx context.Context) error {
 }
 
 // snapshot takes a snapshot in the background and retains at most limit trailing entries. The
-// caller must first have called tryStart successfully.
+// caller must hold c.busy.
 func (c *compaction) snapshot(r *raft.Raft, limit int64, done func(error)) {
 	start := clock.Mono()
 	grown, worked := c.store.Logs.Stats().SinceSnapshot, c.host.cfg.Log.Work()

@@ -105,7 +105,7 @@ func (n *Node) open() error {
 	n.space, volume = n.store.OpenSpace()
 	limits := &n.cfg.Log
 	limits.SnapshotBytes, limits.TrailingBytes = volume.LimitLog(limits.SnapshotBytes, limits.TrailingBytes)
-	n.compaction = &compaction{host: n.host, store: n.store, space: n.space, leader: n.leadership}
+	n.compaction = &compaction{host: n.host, store: n.store, space: n.space, leader: n.leadership, busy: make(chan struct{}, 1)}
 	if err := n.compaction.initRetention(); err != nil {
 		return err
 	}

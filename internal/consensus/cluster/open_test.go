@@ -178,6 +178,22 @@ func TestStopWhileASnapshotIsRestored(t *testing.T) {
 	}
 }
 
+// A request for a snapshot does not fail because another snapshot is in progress.
+func TestSnapshotWaitsForTheOneInProgress(t *testing.T) {
+	t.Parallel()
+	m := single(t, nil)
+	eventually(t, "an entry", func() bool { return m.node.Apply([]byte("a=b"), waitTimeout).Error() == nil })
+	var requests sync.WaitGroup
+	for range 8 {
+		requests.Go(func() {
+			if err := m.node.Snapshot(t.Context()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	requests.Wait()
+}
+
 // endless is a machine whose snapshot keeps writing until a write fails.
 type endless struct {
 	*machine
