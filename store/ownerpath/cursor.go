@@ -1,0 +1,182 @@
+package ownerpath
+
+import "bytes"
+
+// Costs in nominal nanoseconds. A scanned byte costs 1, and a byte skipped by its length is free.
+const (
+	readWork  = 64 // one call of Read
+	tokenWork = 16 // one token
+	markWork  = 6  // one delimiter, digit or escape within a token
+)
+
+type tokenKind uint8
+
+const (
+	invalid   tokenKind = iota
+	null                // null, or a missing member
+	text                // a string or symbol in data[from:to]
+	jsonText            // like text, with JSON escapes
+	digits              // an integer as decimal text in data[from:to]
+	natural             // the integer n
+	negative            // the integer -n
+	opaque              // any other value without members
+	sequence            // n elements
+	mapping             // n pairs of key and value
+	object              // n pairs of property name and value
+	reference           // stands for the earlier value number n
+)
+
+func (k tokenKind) escaped() bool { return k == jsonText }
+
+// A token is a scalar or the header of a container. It holds offsets instead of a slice so that
+// the input does not escape to the heap.
+type token struct {
+	kind     tokenKind
+	n        uint64
+	from, to int
+}
+
+func integer(n int64) token {
+	if n < 0 {
+		return token{kind: negative, n: -uint64(n)}
+	}
+	return token{kind: natural, n: uint64(n)}
+}
+
+// missing returns the result of a step that selects nothing in t.
+func (t token) missing() token {
+	if t.kind == invalid {
+		return t
+	}
+	return token{kind: null}
+}
+
+// children returns the number of values that follow the header t.
+func (t token) children() uint64 {
+	switch t.kind {
+	case sequence:
+		return t.n
+	case mapping, object:
+		return 2 * t.n
+	default:
+		return 0
+	}
+}
+
+// A cursor reads untrusted bytes and accounts for the work. Failure is sticky and every method
+// remains safe afterward, so only loops need to check for it.
+type cursor struct {
+	data        []byte
+	pos         int // at most len(data)
+	work, limit int64
+	failed      bool // the data is malformed or the limit is exceeded
+}
+
+func (c *cursor) fail() token {
+	c.failed = true
+	return token{}
+}
+
+// spend charges n units of work and reports whether reading can continue.
+func (c *cursor) spend(n int) bool {
+	c.work += int64(n)
+	if c.work > c.limit {
+		c.failed = true
+	}
+	return !c.failed
+}
+
+func (c *cursor) bytes(t token) []byte { return c.data[t.from:t.to] }
+
+func (c *cursor) remaining() uint64 { return uint64(len(c.data) - c.pos) }
+
+// peek returns the next byte without consuming it, or 0 at the end of the data.
+func (c *cursor) peek() byte {
+	if c.pos < len(c.data) {
+		return c.data[c.pos]
+	}
+	return 0
+}
+
+func (c *cursor) next() byte {
+	if c.pos < len(c.data) {
+		c.pos++
+		return c.data[c.pos-1]
+	}
+	c.failed = true
+	return 0
+}
+
+// accept consumes the next byte if it is b.
+func (c *cursor) accept(b byte) bool {
+	if c.pos < len(c.data) && c.data[c.pos] == b {
+		c.pos++
+		return true
+	}
+	return false
+}
+
+func (c *cursor) expect(b byte) {
+	if !c.accept(b) {
+		c.failed = true
+	}
+}
+
+// take consumes n bytes.
+func (c *cursor) take(kind tokenKind, n uint64) token {
+	if n > c.remaining() {
+		return c.fail()
+	}
+	c.pos += int(n)
+	return token{kind: kind, from: c.pos - int(n), to: c.pos}
+}
+
+// until consumes the bytes up to and including the delimiter, and returns those before it.
+func (c *cursor) until(kind tokenKind, delimiter byte) token {
+	if !c.spend(markWork) {
+		return token{}
+	}
+	window := c.data[c.pos:]
+	if budget := c.limit - c.work; budget < int64(len(window)) {
+		window = window[:budget+1]
+	}
+	n := bytes.IndexByte(window, delimiter)
+	if n < 0 {
+		c.spend(len(window))
+		return c.fail()
+	}
+	c.spend(n)
+	c.pos += n + 1
+	return token{kind: kind, from: c.pos - n - 1, to: c.pos - 1}
+}
+
+// matches reports whether key is the string or integer that s names.
+func (c *cursor) matches(key token, s *step) bool {
+	switch key.kind {
+	case text, digits:
+		return string(c.bytes(key)) == s.name
+	case natural, negative:
+		return key.kind == s.number.kind && key.n == s.number.n
+	case jsonText:
+		return c.matchesEscaped(key, s)
+	default:
+		return false
+	}
+}
+
+func (c *cursor) matchesEscaped(key token, s *step) bool {
+	const longestEscape = len(`\u0000`)
+	var scratch [256]byte
+	return key.to-key.from <= longestEscape*len(s.name) && c.spend(tokenWork) &&
+		string(c.unescape(scratch[:0], key)) == s.name
+}
+
+// isInteger reports whether b consists of decimal digits after an optional minus sign.
+func isInteger(b []byte) bool {
+	for i, d := range b {
+		if d-'0' > 9 && (d != '-' || i > 0 || len(b) == 1) {
+			return false
+		}
+	}
+	return len(b) > 0
+}

@@ -1,0 +1,206 @@
+package ownerpath
+
+import (
+	"bytes"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// jsonReader reads JSON (RFC 8259), and the NaN and Infinity that Python adds to it.
+type jsonReader struct{ *cursor }
+
+func findJSON(c *cursor, steps []step) token {
+	r := jsonReader{c}
+	t := r.token()
+	for i := range steps {
+		if !r.seek(t, &steps[i]) {
+			return t.missing()
+		}
+		t = r.token()
+		if r.remaining() == 0 {
+			return r.fail() // a truncated number would name another owner
+		}
+	}
+	return t
+}
+
+// seek moves to the member s of the container whose opening bracket has just been read.
+func (r jsonReader) seek(container token, s *step) bool {
+	closing := byte('}')
+	if container.kind == sequence {
+		closing = ']'
+	} else if container.kind != mapping {
+		return false
+	}
+	for i := uint64(0); !r.failed; i++ {
+		if r.space(); r.accept(closing) {
+			break
+		}
+		if i > 0 {
+			r.expect(',')
+		}
+		key := token{kind: natural, n: i}
+		if container.kind == mapping {
+			key = r.token()
+			r.space()
+			r.expect(':')
+		}
+		if r.matches(key, s) {
+			return true
+		}
+		r.skip()
+	}
+	return false
+}
+
+func (r jsonReader) space() {
+	for jsonClass[r.peek()] == jsonSpace && r.spend(2) {
+		r.pos++
+	}
+}
+
+// Classes of the bytes that end a literal.
+const (
+	jsonSpace = 1 + iota
+	jsonPunctuation
+)
+
+var jsonClass = [256]uint8{
+	' ': jsonSpace, '\t': jsonSpace, '\r': jsonSpace, '\n': jsonSpace,
+	',': jsonPunctuation, ']': jsonPunctuation, '}': jsonPunctuation, 0: jsonPunctuation,
+}
+
+func (r jsonReader) token() token {
+	r.spend(tokenWork)
+	r.space()
+	switch {
+	case r.accept('"'):
+		t := r.quoted()
+		if bytes.IndexByte(r.bytes(t), '\\') >= 0 {
+			t.kind = jsonText
+		}
+		return t
+	case r.accept('{'):
+		return token{kind: mapping}
+	case r.accept('['):
+		return token{kind: sequence}
+	}
+	return r.literal()
+}
+
+func (r jsonReader) literal() token {
+	from := r.pos
+	for jsonClass[r.peek()] == 0 && r.spend(3) {
+		r.pos++
+	}
+	word := r.data[from:r.pos]
+	switch string(word) {
+	case "":
+		return r.fail()
+	case "null":
+		return token{kind: null}
+	case "true", "false", "NaN", "Infinity", "-Infinity":
+		return token{kind: opaque}
+	}
+	if isInteger(word) {
+		return token{kind: digits, from: from, to: r.pos}
+	}
+	if len(bytes.TrimLeft(word, "0123456789+-.eE")) > 0 {
+		return r.fail()
+	}
+	return token{kind: opaque}
+}
+
+// quoted reads the rest of a string. It ends at a quote after an even number of backslashes.
+func (r jsonReader) quoted() token {
+	from := r.pos
+	for !r.failed {
+		part := r.until(text, '"')
+		end := part.to
+		for end > part.from && r.data[end-1] == '\\' {
+			end--
+		}
+		if (part.to-end)%2 == 0 && !r.failed {
+			return token{kind: text, from: from, to: part.to}
+		}
+	}
+	return token{}
+}
+
+// skip consumes one value. Inside a container, only strings and brackets matter.
+func (r jsonReader) skip() {
+	if t := r.token(); t.kind != mapping && t.kind != sequence {
+		return
+	}
+	for depth := 1; depth > 0 && r.spend(3); {
+		switch r.next() {
+		case '"':
+			r.quoted()
+		case '{', '[':
+			depth++
+		case '}', ']':
+			depth--
+		}
+	}
+}
+
+var jsonEscapes = [256]byte{
+	'"': '"', '\\': '\\', '/': '/', 'b': '\b', 'f': '\f', 'n': '\n', 'r': '\r', 't': '\t',
+}
+
+// appendJSONString decodes raw, the contents of a string.
+func appendJSONString(c *cursor, buf, raw []byte) []byte {
+	for i := 0; i < len(raw); {
+		switch {
+		case raw[i] != '\\':
+			buf = append(buf, raw[i])
+			i++
+		case !c.spend(markWork):
+			return nil
+		case i+1 < len(raw) && jsonEscapes[raw[i+1]] != 0:
+			buf = append(buf, jsonEscapes[raw[i+1]])
+			i += 2
+		default:
+			code := hexEscape(raw[i:], 'u', 4)
+			if code < 0 {
+				c.fail()
+				return nil
+			}
+			i += 6
+			if pair := utf16.DecodeRune(code, hexEscape(raw[i:], 'u', 4)); pair != utf8.RuneError {
+				code = pair
+				i += 6
+			}
+			buf = appendCodePoint(buf, code)
+		}
+	}
+	return buf
+}
+
+// hexEscape decodes a backslash, the letter and n hexadecimal digits at the start of b. The result
+// is negative if b starts with anything else.
+func hexEscape(b []byte, letter byte, n int) (code rune) {
+	if len(b) < 2+n || b[0] != '\\' || b[1] != letter {
+		return -1
+	}
+	for _, d := range b[2 : 2+n] {
+		switch lower := d | 0x20; {
+		case d-'0' < 10:
+			code = code<<4 | rune(d-'0')
+		case lower-'a' < 6:
+			code = code<<4 | rune(lower-'a'+10)
+		default:
+			return -1
+		}
+	}
+	return code
+}
+
+// appendCodePoint appends code in UTF-8. An unpaired surrogate is encoded like any other code
+// point, because replacing it with U+FFFD would merge different owners.
+func appendCodePoint(buf []byte, code rune) []byte {
+	if utf16.IsSurrogate(code) {
+		return append(buf, 0xed, 0x80|byte(code>>6)&0x3f, 0x80|byte(code)&0x3f)
+	}
+	return utf8.AppendRune(buf, code)
+}

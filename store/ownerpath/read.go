@@ -1,0 +1,98 @@
+package ownerpath
+
+import "strconv"
+
+// MaxOwner is the maximum length of an owner in bytes.
+const MaxOwner = 256
+
+// Kind classifies the result of Read.
+type Kind uint8
+
+const (
+	// Anonymous means that the value names no owner.
+	Anonymous Kind = iota
+	// Owned means that the path leads to an integer or a string of 1 to MaxOwner bytes.
+	Owned
+	// Unreadable means that the value is malformed, the path leads to something that cannot be an
+	// owner, or the work limit was exceeded.
+	Unreadable
+)
+
+// Result is the outcome of Read.
+type Result struct {
+	Kind  Kind
+	Owner []byte // nil unless Kind is Owned
+	Work  int64  // nominal nanoseconds, and at least the number of bytes allocated
+}
+
+// Read extracts the owner from value, which is the value of the hash field if the path has one.
+// The owner is appended to buf[:0]; buf must not overlap value. As soon as the work exceeds limit,
+// Read returns Unreadable with Work > limit. The result, including Work, depends only on the path,
+// value and limit.
+func (p *Path) Read(buf, value []byte, limit int64) Result {
+	var scratch [1024]byte
+	decoded := scratch[:0]
+	c := cursor{data: value, limit: limit}
+	c.spend(readWork)
+	t := token{kind: text, to: len(value)}
+	for _, l := range p.layers {
+		if t.kind != text || t.from == t.to {
+			t = t.missing()
+			break
+		}
+		c.data, c.pos = c.bytes(t), 0
+		t = c.find(l)
+		if t.kind.escaped() {
+			decoded = c.unescape(decoded, t)
+			c.data, t = decoded, token{kind: text, to: len(decoded)}
+		}
+	}
+	return c.result(buf, t)
+}
+
+// find returns the token that the steps of l lead to. A table of functions would move the cursor
+// to the heap.
+func (c *cursor) find(l layer) token {
+	switch l.format {
+	case formatJSON:
+		return findJSON(c, l.steps)
+	default:
+		return c.fail()
+	}
+}
+
+// unescape decodes the escaped string t, reusing buf if it is large enough. A JSON string never
+// grows when it is decoded, so t may itself be located in buf.
+func (c *cursor) unescape(buf []byte, t token) []byte {
+	raw := c.bytes(t)
+	if !c.spend(2 * len(raw)) {
+		return nil
+	}
+	if len(raw) > cap(buf) {
+		buf = make([]byte, len(raw))
+	}
+	return appendJSONString(c, buf[:0], raw)
+}
+
+func (c *cursor) result(buf []byte, t token) Result {
+	var number [21]byte
+	var owner []byte
+	switch t.kind {
+	case null:
+	case text, digits:
+		owner = c.bytes(t)
+	case natural:
+		owner = strconv.AppendUint(number[:0], t.n, 10)
+	case negative:
+		owner = strconv.AppendUint(append(number[:0], '-'), t.n, 10)
+	default:
+		c.fail()
+	}
+	switch {
+	case len(owner) > MaxOwner || !c.spend(2*len(owner)):
+		return Result{Kind: Unreadable, Work: c.work}
+	case len(owner) == 0:
+		return Result{Kind: Anonymous, Work: c.work}
+	}
+	return Result{Kind: Owned, Owner: append(buf[:0], owner...), Work: c.work}
+}
