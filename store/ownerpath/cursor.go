@@ -6,7 +6,7 @@ import "bytes"
 const (
 	readWork  = 64 // one call of Read
 	tokenWork = 16 // one token
-	markWork  = 6  // one delimiter, digit or escape within a token
+	markWork  = 6  // one delimiter or escape within a token
 )
 
 type tokenKind uint8
@@ -20,13 +20,12 @@ const (
 	natural             // the integer n
 	negative            // the integer -n
 	opaque              // any other value without members
+	custom              // an object in an encoding that its class defines
 	sequence            // n elements
 	mapping             // n pairs of key and value
 	object              // n pairs of property name and value
 	reference           // stands for the earlier value number n
 )
-
-func (k tokenKind) escaped() bool { return k == jsonText }
 
 // A token is a scalar or the header of a container. It holds offsets instead of a slice so that
 // the input does not escape to the heap.
@@ -34,6 +33,12 @@ type token struct {
 	kind     tokenKind
 	n        uint64
 	from, to int
+}
+
+// signed returns the two's complement integer in the low size bytes of bits.
+func signed(bits uint64, size int) token {
+	unused := 64 - 8*size
+	return integer(int64(bits<<unused) >> unused)
 }
 
 func integer(n int64) token {
@@ -45,8 +50,8 @@ func integer(n int64) token {
 
 // missing returns the result of a step that selects nothing in t.
 func (t token) missing() token {
-	if t.kind == invalid {
-		return t
+	if t.kind == invalid || t.kind == custom {
+		return token{}
 	}
 	return token{kind: null}
 }
@@ -129,6 +134,36 @@ func (c *cursor) take(kind tokenKind, n uint64) token {
 	}
 	c.pos += int(n)
 	return token{kind: kind, from: c.pos - int(n), to: c.pos}
+}
+
+// littleEndian consumes an unsigned integer of size bytes, at most 8.
+func (c *cursor) littleEndian(size int) (n uint64) {
+	for i := range size {
+		n |= uint64(c.next()) << (8 * i)
+	}
+	return n
+}
+
+// bigEndian consumes an unsigned integer of size bytes, at most 8.
+func (c *cursor) bigEndian(size int) (n uint64) {
+	for range size {
+		n = n<<8 | uint64(c.next())
+	}
+	return n
+}
+
+// decimal consumes an unsigned number and the delimiter after it.
+func (c *cursor) decimal(delimiter byte) (n uint64) {
+	const maxDigits = 10
+	from := c.pos
+	for c.peek()-'0' < 10 && c.pos-from < maxDigits {
+		n = 10*n + uint64(c.next()-'0')
+	}
+	c.spend(c.pos - from)
+	if c.pos == from || !c.accept(delimiter) {
+		c.fail()
+	}
+	return n
 }
 
 // until consumes the bytes up to and including the delimiter, and returns those before it.

@@ -122,6 +122,3 @@ func (p *Path) String() string { return p.text }
 // Field returns the name of the hash field whose value must be passed to Read. If the path starts
 // with a format, it applies to string keys and ok is false. The caller must not modify name.
 func (p *Path) Field() (name []byte, ok bool) { return p.field, p.field != nil }
-
-// isIndex reports whether s selects element i of a sequence.
-func (s *step) isIndex(i uint64) bool { return s.number.kind == natural && s.number.n == i }

@@ -1,6 +1,9 @@
 package ownerpath
 
-import "strconv"
+import (
+	"math"
+	"strconv"
+)
 
 // MaxOwner is the maximum length of an owner in bytes.
 const MaxOwner = 256
@@ -32,7 +35,7 @@ type Result struct {
 func (p *Path) Read(buf, value []byte, limit int64) Result {
 	var scratch [1024]byte
 	decoded := scratch[:0]
-	c := cursor{data: value, limit: limit}
+	c := cursor{data: value, limit: limit, failed: len(value) >= math.MaxInt32} // offsets have 32 bits
 	c.spend(readWork)
 	t := token{kind: text, to: len(value)}
 	for _, l := range p.layers {
@@ -42,7 +45,7 @@ func (p *Path) Read(buf, value []byte, limit int64) Result {
 		}
 		c.data, c.pos = c.bytes(t), 0
 		t = c.find(l)
-		if t.kind.escaped() {
+		if t.kind == jsonText {
 			decoded = c.unescape(decoded, t)
 			c.data, t = decoded, token{kind: text, to: len(decoded)}
 		}
@@ -56,9 +59,16 @@ func (c *cursor) find(l layer) token {
 	switch l.format {
 	case formatJSON:
 		return findJSON(c, l.steps)
-	default:
-		return c.fail()
+	case formatPHP, formatPHPSession:
+		return findPHP(c, l.steps, l.format == formatPHPSession)
+	case formatPickle:
+		return findPickle(c, l.steps)
+	case formatMsgpack:
+		return findMsgpack(c, l.steps)
+	case formatMarshal:
+		return findMarshal(c, l.steps)
 	}
+	return c.fail()
 }
 
 // unescape decodes the escaped string t, reusing buf if it is large enough. A JSON string never
