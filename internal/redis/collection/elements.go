@@ -20,6 +20,7 @@ const (
 	scored              // sorted set members, ordered by score
 	named               // sorted set members, ordered by name hash
 	records             // the parts of a stream, ordered by key; see stream_records.go
+	ordered             // the elements of an Index, in bytewise order
 )
 
 // scoreSize is the size of the score that precedes the name in a sorted set element.
@@ -31,8 +32,8 @@ func (t *tree) sortKey(elem []byte) uint64 {
 		return t.hash(t.kind.name(elem))
 	case scored:
 		return binary.BigEndian.Uint64(elem)
-	case records:
-		return keyPrefix(records.name(elem))
+	case records, ordered:
+		return keyPrefix(t.kind.name(elem))
 	case items:
 	}
 	return 0
@@ -51,7 +52,7 @@ func (k kind) name(elem []byte) []byte {
 		return name
 	case scored, named:
 		return elem[scoreSize:]
-	case members, items:
+	case members, items, ordered:
 	}
 	return elem
 }
