@@ -198,6 +198,8 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 		a.tick(tx, u.expired)
 	case unitEviction:
 		a.evict(tx, u.evicted)
+	case unitSessions:
+		a.maintainSessions(tx)
 	case unitEstablish:
 		a.establish(tx, u.establish)
 	case unitMember:
@@ -219,6 +221,9 @@ func (a *applier) write(tx *store.Tx, c *command.Call) resp.Value {
 		a.tracker.scriptMistake = false
 	}
 	reply := c.Write(tx, a)
+	if a.tracker != nil && !reply.IsError() {
+		a.tracker.succeeded(c, tx.System().Policies)
+	}
 	crashFault(c)
 	return reply
 }
@@ -288,7 +293,15 @@ func (a *applier) evict(tx *store.Tx, keys []store.EvictedKey) {
 		}
 	}
 	if a.tracker != nil {
-		a.tracker.evicted(tx.Events())
+		a.tracker.background(Eviction, tx.Events())
+	}
+}
+
+func (a *applier) maintainSessions(tx *store.Tx) {
+	tx.Begin(0)
+	tx.MaintainSessions()
+	if a.tracker != nil {
+		a.tracker.background(PolicyChange, tx.Events())
 	}
 }
 

@@ -40,6 +40,7 @@ const (
 	unitEviction  unitKind = 9  // keys to evict
 	unitWait      unitKind = 10 // a blocking command
 	unitEndWaits  unitKind = 11 // cancels waiters
+	unitSessions  unitKind = 12 // a step of background work for session policies
 )
 
 // Errors that stop a node before it applies an entry.
@@ -478,7 +479,7 @@ func (x *entryDecoder) unit(d *decoder) (unit, error) {
 		u.settings = d.settings()
 	case unitEviction:
 		u.evicted = d.evictedKeys()
-	case unitLevel:
+	case unitLevel, unitSessions:
 	case unitHealth:
 		u.health = d.health()
 	case unitWait, unitEndWaits:

@@ -198,3 +198,8 @@ func Export(w io.Writer, r io.Reader) error {
 		return err
 	}})
 }
+
+// SessionsEntry encodes an entry with one step of background work for session policies.
+func SessionsEntry(timestamp int64) []byte {
+	return append(appendHeader(nil, entryHeader{level: 1, timestamp: timestamp}, 1), byte(unitSessions))
+}

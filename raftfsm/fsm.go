@@ -291,7 +291,7 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 		u.Master = x.establish.node
 	case unitMember, unitSettings, unitLevel, unitHealth:
 		u.SystemChanged = true
-	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction:
+	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction, unitSessions:
 	}
 	reply, events := f.applier.applyUnit(x, f.timestamp, seed)
 	f.report(f.cur.origin, events)
@@ -312,7 +312,7 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 		f.reportSettings(&sys)
 	case unitLevel:
 		f.level.Store(uint64(f.applier.level))
-	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction, unitMember, unitHealth:
+	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction, unitSessions, unitMember, unitHealth:
 	}
 	return reply
 }

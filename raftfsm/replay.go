@@ -234,16 +234,19 @@ func (r *Replay) Position() (index, term uint64) { return r.index, r.term }
 // Fenced reports whether a cluster that starts from the result of WriteSnapshot is fenced.
 func (r *Replay) Fenced() bool { return r.state.Ownership() != nil }
 
-// WriteSnapshot writes a snapshot with the selected keys. Users, settings and scripts are taken
-// from the end of the log, or from the target time if withSystem is set. To make room, it
-// discards the keys as of the end of the log, so Apply and Digest must not be called afterward.
+// WriteSnapshot writes a snapshot with the selected keys. Users, settings, scripts and session
+// policies are taken from the end of the log, or from the target time if withSystem is set. To make
+// room, it discards the keys as of the end of the log, so Apply and Digest must not be called
+// afterward.
 func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err error) {
 	last, target := r.state.Freeze(), r.freeze().system
+	sessions := &r.target.sessions
 	last.Release() // only the metadata is needed
 	r.state.Close()
 	sys := last.System()
 	if withSystem {
 		sys.Settings, sys.Shared, sys.Users, sys.Scripts = target.Settings, target.Shared, target.Users, target.Scripts
+		sys.Policies, sessions.policies = target.Policies, target.Policies
 	}
 	if sys.Ownership != nil {
 		restored, _, _ := ownership.Step(*sys.Ownership, ownership.Restored{}) // never rejected
@@ -252,12 +255,16 @@ func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err e
 	built := store.New(r.fsm.databases())
 	defer built.Close()
 	built.LoadSystem(sys)
+	built.LoadTombstones(last.Sessions())
 	for db := range r.fsm.databases() {
 		built.LoadDBMeta(db, last.DBMeta(db))
 	}
 	err = r.each(func(rec *store.Record) error {
 		keys++
 		built.LoadRecord(*rec)
+		if p, s := sessions.of(rec); p != nil {
+			built.LoadSession(p, &s)
+		}
 		return nil
 	})
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 
 // Change summarizes the calls of one command by one user after the target time of a Replay.
 type Change struct {
-	User        string // "" for evictions and for commands from an import source or primary cluster
+	User        string // "" for background work and for commands from an import source or primary cluster
 	Command     string // such as "DEL", even inside a transaction or script; or Eviction
 	Mistake     bool   // the calls are undone; otherwise their keys are withheld
 	Keys        int64  // number of selected keys affected, whether or not they still existed
@@ -71,13 +71,14 @@ func (k *pastKey) current() *store.Record {
 // according to its key specifications or its events, unless a trial run shows that the command is
 // harmless. It needs no knowledge of individual commands.
 type changeTracker struct {
-	opts    ReplayOptions
-	now     func() int64 // cluster time of the current entry
-	system  store.System // as of the target time
-	keys    []*pastKey   // in database order
-	byName  []map[string]*pastKey
-	changes map[origin]*trackedChange
-	scratch *store.Store // for trial runs; empty between them
+	opts     ReplayOptions
+	now      func() int64 // cluster time of the current entry
+	system   store.System // as of the target time
+	keys     []*pastKey   // in database order
+	byName   []map[string]*pastKey
+	changes  map[origin]*trackedChange
+	sessions pastSessions
+	scratch  *store.Store // for trial runs; empty between them
 	// scriptMistake is set if the current top-level command is, or has called, a mistake.
 	scriptMistake bool
 	repair        *Repair // set while keys are being written to a running cluster
@@ -87,6 +88,7 @@ func newChangeTracker(view *store.Frozen, opts ReplayOptions, now func() int64) 
 	t := &changeTracker{
 		opts: opts, now: now, system: view.System(),
 		changes: map[origin]*trackedChange{}, scratch: store.New(view.Databases()),
+		sessions: pastSessions{view: view.Sessions(), at: view.Now(), policies: view.System().Policies},
 	}
 	t.scratch.LoadSystem(store.System{HashSeed: t.system.HashSeed, Settings: t.system.Settings, Level: t.system.Level})
 	for db := range view.Databases() {
@@ -109,7 +111,7 @@ func (t *changeTracker) record(k *pastKey) (rec store.Record, live bool) {
 	if k.damaged && !k.withheld {
 		rec = *k.current()
 	}
-	rec = rec.ExtendTTLs(t.opts.At, t.opts.Later, t.system.ValueSeed())
+	rec = t.sessions.capped(rec.ExtendTTLs(t.opts.At, t.opts.Later, t.system.ValueSeed()))
 	return rec, rec.Live(t.opts.Now)
 }
 
@@ -153,7 +155,7 @@ func (t *changeTracker) applied(c *command.Call, events []store.Event) {
 	t.scriptMistake = t.scriptMistake || by.mistake
 	if len(keys) == 1 && !by.mistake && c.Spec.NamesAllKeys(c.Args) {
 		k := t.database(c.DB)[string(c.Args[keys[0].Pos])]
-		if k == nil || t.spares(by, c, k, keys[0].Flags, slices.ContainsFunc(events, isWrite)) {
+		if k == nil || t.spares(by, c, k, keys[0].Flags, events) {
 			// Only events for other keys remain to be considered, such as the destination of MOVE.
 			keys, events = nil, slices.DeleteFunc(slices.Clone(events), func(e store.Event) bool {
 				return k != nil && e.DB == k.DB && e.Key == k.Key && e.Class != store.ClassFlushed
@@ -182,8 +184,10 @@ func (t *changeTracker) scriptEnded(by origin, c *command.Call, keys []command.K
 	}
 }
 
-// evicted records the events of an eviction.
-func (t *changeTracker) evicted(events []store.Event) { t.markEvents(t.originOf("", Eviction), events) }
+// background records the events of work that no client requested. cause is its Change.Command.
+func (t *changeTracker) background(cause string, events []store.Event) {
+	t.markEvents(t.originOf("", cause), events)
+}
 
 func (t *changeTracker) markEvents(by origin, events []store.Event) {
 	for _, e := range events {
@@ -227,17 +231,21 @@ func (t *changeTracker) mark(by origin, k *pastKey) {
 	}
 }
 
-// spares reports whether c, whose only key is k, is no reason to withhold k. wrote reports whether
-// c modified anything.
-func (t *changeTracker) spares(by origin, c *command.Call, k *pastKey, flags command.KeyFlags, wrote bool) bool {
-	if wrote && k.damaged && isRestoreOf(c, k.current()) {
-		k.repaired = true
+// spares reports whether c, whose only key is k, is no reason to withhold k.
+func (t *changeTracker) spares(by origin, c *command.Call, k *pastKey, flags command.KeyFlags, events []store.Event) bool {
+	wrote := slices.ContainsFunc(events, isWrite)
+	if wrote && k.damaged && t.isRestoreOf(c, k) {
+		k.repaired = !discarded(k, events)
 		return true
 	}
 	if change := t.changes[by]; change != nil && change.includes(k) {
 		return false // a trial cannot change the outcome, and may have to copy a large value
 	}
-	return t.harmless(c, k, flags, wrote)
+	harmless := t.harmless(c, k, flags, wrote)
+	if harmless && k.Value.Type() == store.TypeHash {
+		t.sessions.index(k) // the command may have added the owner's field
+	}
+	return harmless
 }
 
 // harmless runs c, whose only key is k, on the value that k would have without the mistake. If the

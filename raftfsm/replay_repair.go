@@ -19,6 +19,7 @@ type Repair struct {
 	gap     bool
 	next    int // index of the next key to consider
 	logged  int64
+	blocked int64
 	revoked []KeyCommand
 }
 
@@ -68,6 +69,9 @@ func (p *Repair) Next(size int) (batch []KeyCommand) {
 		if k.withheld || !p.gap && p.exists(k) {
 			args = append(args, []byte("REPLACE"))
 		}
+		if policy, s := t.sessions.of(&rec); policy != nil {
+			args = append(args, []byte("SINCE"), strconv.AppendInt(nil, s.Since, 10))
+		}
 		k.sent = true
 		batch = append(batch, KeyCommand{DB: k.DB, Args: args, key: k})
 		size -= len(k.Key) + len(payload)
@@ -75,12 +79,13 @@ func (p *Repair) Next(size int) (batch []KeyCommand) {
 	return batch
 }
 
-// isRestoreOf reports whether c is a command such as Next returns for rec, with the same value and
+// isRestoreOf reports whether c is a command such as Next returns for k, with the same value and
 // no shorter a TTL.
-func isRestoreOf(c *command.Call, rec *store.Record) bool {
+func (t *changeTracker) isRestoreOf(c *command.Call, k *pastKey) bool {
 	if c.Spec.Name != "restore" || len(c.Args) < 5 || string(c.Args[4]) != "ABSTTL" {
 		return false
 	}
+	rec := t.sessions.capped(*k.current())
 	expireTime, err := strconv.ParseInt(string(c.Args[2]), 10, 64)
 	return err == nil && !shortened(rec.ExpireTime, expireTime) && bytes.Equal(c.Args[3], command.DumpPayload(rec.Value, 0))
 }
@@ -101,6 +106,10 @@ func (p *Repair) observe(c *command.Call, events []store.Event) bool {
 	}
 	p.logged++
 	k.sent, k.restored = false, slices.ContainsFunc(events, isWrite)
+	if discarded(k, events) {
+		k.restored = false
+		p.blocked++
+	}
 	if k.restored && k.withheld && !p.tracker.opts.IncludeWithheld {
 		p.revoked = append(p.revoked, KeyCommand{DB: k.DB, Args: [][]byte{[]byte("DEL"), []byte(k.Key)}, key: k})
 	}
@@ -109,6 +118,10 @@ func (p *Repair) observe(c *command.Call, events []store.Event) bool {
 
 // Logged returns how many of the commands from Next the applied log entries have executed.
 func (p *Repair) Logged() int64 { return p.logged }
+
+// Blocked returns how many of those commands succeeded, but had their key removed by a session
+// policy's tombstone or MAXPEROWNER.
+func (p *Repair) Blocked() int64 { return p.blocked }
 
 // Revoked returns DEL commands for the keys that were restored although a command that requires
 // them to be withheld was executed just before their RESTORE.

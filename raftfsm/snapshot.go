@@ -196,6 +196,7 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (snapshotHeader, *store.Stor
 			}
 			return nil
 		},
+		tables: func(take func(n int) ([]byte, error)) error { return built.LoadSessionTables(take) },
 		scripts: func(list []store.Script) error {
 			if err := built.LoadScripts(list); err != nil {
 				return fmt.Errorf("%w: %w", ErrBadSnapshot, err)

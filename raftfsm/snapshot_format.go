@@ -18,6 +18,7 @@ import (
 //	block H: cluster ID, incarnation, index, term, level, clock, databases
 //	block S: system state
 //	block R: shared records
+//	blocks T: the session table of each policy, in order of name
 //	blocks L: scripts and functions
 //	blocks W: waiters
 //	blocks V: metadata of each database (epoch, removals)
@@ -49,6 +50,7 @@ const (
 	blockHeader  byte = 'H'
 	blockSystem  byte = 'S'
 	blockShared  byte = 'R'
+	blockTables  byte = 'T'
 	blockScripts byte = 'L'
 	blockWaits   byte = 'W'
 	blockDBMeta  byte = 'V'
@@ -156,6 +158,10 @@ func writeSnapshot(w io.Writer, h snapshotHeader, f *store.Frozen) (int64, error
 	b.begin(blockSystem)
 	b.write(encodeSystem(f.System()))
 	writeShared(b, f.System().Shared)
+	b.begin(blockTables)
+	for _, t := range f.Sessions().Tables() {
+		t.Encode(b.write)
+	}
 	writeScripts(b, f.System().Scripts)
 	writeWaiters(b, f.Waiters())
 	b.begin(blockDBMeta)

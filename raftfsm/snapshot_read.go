@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // blockReader reads a snapshot's blocks and returns only data with a valid checksum. No matter what
@@ -161,6 +162,8 @@ type visitor struct {
 	head   func(h snapshotHeader) error
 	system func(sys store.System) error
 	shared func(list iter.Seq2[store.SharedID, store.Shared]) error
+	// tables reads the session tables, if there are any, by calling take.
+	tables func(take func(n int) ([]byte, error)) error
 	// scripts receives the scripts and functions, if there are any.
 	scripts func(list []store.Script) error
 	// waiter receives a blocked command in its logged form, along with the operation count at which
@@ -197,6 +200,7 @@ func readSnapshot(r io.Reader, v visitor) error {
 		func() error { return call(v.head, h) },
 		func() error { return b.readSystem(system) },
 		func() error { return b.readShared(v.shared) },
+		func() error { return b.readTables(v.tables) },
 		func() error { return b.readScripts(v.scripts) },
 		func() error { return b.readWaiters(h.databases, &v) },
 		func() error { return b.readDBMetas(h.databases, v.dbMeta) },
@@ -305,7 +309,7 @@ func (b *blockReader) readSharedRecord() (id store.SharedID, rec store.Shared, e
 		return id, rec, err
 	}
 	id.Kind, rec.Deleted = store.SharedKind(p[0]), p[1] != 0
-	if id.Kind != store.SharedUser {
+	if id.Kind != store.SharedUser && id.Kind != store.SharedPolicy {
 		return id, rec, fmt.Errorf("%w: unknown shared record kind %d", ErrNewerSnapshot, id.Kind)
 	}
 	if rec.Version, err = b.uvarint(math.MaxUint64); err != nil {
@@ -316,6 +320,20 @@ func (b *blockReader) readSharedRecord() (id store.SharedID, rec store.Shared, e
 	}
 	rec.Contents, err = b.readString(store.MaxSharedContents)
 	return id, rec, err
+}
+
+func (b *blockReader) readTables(visit func(take func(n int) ([]byte, error)) error) error {
+	ok, err := b.more(blockTables)
+	for ; ok && visit == nil; ok, err = b.more(blockTables) {
+		b.rest = nil
+	}
+	if ok {
+		err = visit(b.take)
+	}
+	if errors.Is(err, session.ErrMalformed) {
+		return fmt.Errorf("%w: %w", ErrBadSnapshot, err)
+	}
+	return err
 }
 
 func (b *blockReader) readScripts(visit func(list []store.Script) error) error {

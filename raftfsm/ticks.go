@@ -16,7 +16,8 @@ const (
 // RunTicks removes expired keys until ctx is done. It checks for them whenever it receives from
 // beats, and at least once per TickEvery. The master proposes removals until no expired keys
 // remain; other nodes do nothing. The beats channel may be nil, but sharing the
-// caller's ticker means that an idle node wakes up less often.
+// caller's ticker means that an idle node wakes up less often. RunTicks also drives the background
+// work of session policies.
 func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 	timer := time.NewTimer(p.cfg.TickEvery)
 	defer timer.Stop()
@@ -29,7 +30,9 @@ func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 		case <-beats:
 		case <-timer.C:
 		}
-		p.expireCycle(ctx, buf)
+		for p.expireCycle(ctx, buf); p.maintainSessions(ctx); {
+			p.expireCycle(ctx, buf)
+		}
 		timer.Reset(p.cfg.TickEvery)
 	}
 }
@@ -46,6 +49,13 @@ func (p *Proposer) expireCycle(ctx context.Context, buf []store.ExpiredKey) {
 			return
 		}
 	}
+}
+
+// maintainSessions executes a step of background work for the session policies if one is due, and
+// reports whether it did.
+func (p *Proposer) maintainSessions(ctx context.Context) bool {
+	f := p.cfg.FSM
+	return p.Established() != 0 && f.cfg.Store.SessionMaintenanceDue(f.Now()) && p.put(ctx, []byte{byte(unitSessions)}) == nil
 }
 
 // ExpireAll removes all keys that have expired, and waits until their removal is applied locally.

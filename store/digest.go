@@ -19,9 +19,9 @@ func (d *database) digest(db int) uint64 {
 	return mixAll(uint64(db), d.epoch, d.keys.digest, d.keys.removals.digest, uint64(d.keys.len))
 }
 
-// Digest returns a hash of the databases, the waiters and the system state, excluding access times.
-// Replicas with equal state have equal digests. It takes the shared lock, and its cost does not
-// depend on the number of keys.
+// Digest returns a hash of the replicated state, which excludes access times. Replicas with equal
+// state have equal digests. It takes the shared lock, and its cost does not depend on the number of
+// keys.
 func (s *Store) Digest() uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -32,6 +32,9 @@ func (s *Store) digestLocked() uint64 {
 	sum := s.sys.digest(s.seeds.value) + s.waiters.digest
 	for i := range s.dbs {
 		sum += s.dbs[i].digest(i)
+	}
+	for i := range s.sessions {
+		sum += s.sessions[i].Digest()
 	}
 	return sum
 }
@@ -55,6 +58,9 @@ func (f *Frozen) Recompute(check func() error) (uint64, error) {
 	sum := system.digest(f.seeds.value)
 	for _, w := range f.waiters {
 		sum += w.hash()
+	}
+	for i := range f.sessions {
+		sum += f.sessions[i].Recompute()
 	}
 	done := 0
 	for db, part := range f.dbs {

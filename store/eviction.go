@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math/bits"
 	"slices"
+
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // EvictedKey identifies a key that was selected for eviction. It uses the hash and version instead
@@ -20,6 +22,7 @@ func (tx *Tx) Evict(v EvictedKey) bool {
 	if e.header == nil || tx.defersExpiry() {
 		return false
 	}
+	tx.sessions.ending(e, session.Evicted)
 	tx.remove(e)
 	tx.notify(ClassEvicted, "evicted", v.DB, e.key())
 	return true
@@ -70,8 +73,8 @@ func (s *Store) Pressure() Pressure { return Pressure(s.memory.pressure.Load()) 
 // limit, Pressure already reflects that limit.
 func (s *Store) MaxMemory() int64 { return s.memory.limit.Load() }
 
-// Used returns the sum of Entry.Size as of the last Update. It is lock-free, so it does not block
-// behind a slow Update.
+// Used returns the size of the dataset as of the last Update: the sum of Entry.Size, plus the
+// session tables. It is lock-free, so it does not block behind a slow Update.
 func (s *Store) Used() int64 { return s.used.Load() }
 
 // HeapUsed returns the part of Used that is on the Go heap rather than in slabs. It is lock-free.
@@ -93,7 +96,7 @@ func (s *Store) AboveCeiling() bool { return s.memory.aboveCeiling.Load() }
 // updatePressure refreshes the lock-free memory statistics. All but Used are written only when they
 // change, because connections on every CPU read them.
 func (s *Store) updatePressure() {
-	used := *s.total
+	used := s.usage()
 	s.used.Store(used.total)
 	if s.HeapUsed() != used.heap {
 		s.memory.heap.Store(used.heap)
@@ -117,6 +120,12 @@ func (s *Store) updatePressure() {
 	if s.MaxMemory() != maxMemory {
 		s.memory.limit.Store(maxMemory)
 	}
+}
+
+// usage returns the size of the dataset, which consists of the entries and the session tables.
+func (s *Store) usage() usage {
+	tables := s.sessions.size()
+	return usage{total: s.total.total + tables, heap: s.total.heap + tables}
 }
 
 func (s *Store) recountTotal() {
@@ -184,7 +193,7 @@ func (v *Evictor) Excess() int64 {
 	if s.sys.Settings.MaxMemory == 0 {
 		return 0
 	}
-	return max(0, s.total.total-s.sys.Settings.MaxMemory)
+	return max(0, s.usage().total-s.sys.Settings.MaxMemory)
 }
 
 // Choose selects keys to evict until their total size reaches need bytes or limit keys have been

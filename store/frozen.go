@@ -77,6 +77,7 @@ type Frozen struct {
 	dbs     []*frozenDB // indexed by database
 	user    *acl.User   // most recent result of the User method
 
+	sessions sessionTables
 	unloaded bool
 }
 
@@ -137,7 +138,7 @@ func (s *Store) Freeze() *Frozen {
 
 func (s *Store) freeze() *Frozen {
 	f := &Frozen{store: s, system: s.sys, seeds: s.seeds, digest: s.digestLocked(), now: s.sys.Timestamp, waiters: s.waiters.list(), dbs: make([]*frozenDB, len(s.dbs))}
-	f.unloaded = s.Unloaded()
+	f.sessions, f.unloaded = s.sessions.shared(), s.Unloaded()
 	for i := range s.dbs {
 		keys := s.dbs[i].keys
 		f.dbs[i] = &frozenDB{

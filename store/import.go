@@ -99,6 +99,9 @@ func (r *Reader) Ownership() *ownership.State { return r.store.sys.Ownership }
 
 // SetOwnership replaces the ownership record. The caller must not modify next afterward.
 func (tx *Tx) SetOwnership(next *ownership.State) {
+	if tx.store.sys.Ownership.Replicating() && !next.Replicating() {
+		tx.sessions.promoted()
+	}
 	tx.undo.saveSystem(tx.store.sys)
 	tx.store.sys.Ownership = next
 }

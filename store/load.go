@@ -8,7 +8,7 @@ import (
 // store, call LoadSystem first, then LoadDBMeta and LoadRecord in any order. The store must not be
 // shared until loading is complete.
 func (s *Store) LoadSystem(sys System) {
-	s.sys = sys
+	s.sys, s.sessions = sys, sessionTables{}.with(sys.Policies)
 	s.seeds = newSeeds(sys.HashSeed)
 	s.publishSystem()
 }
@@ -32,7 +32,11 @@ func (s *Store) LoadShared(list iter.Seq2[SharedID, Shared]) error {
 	if err != nil {
 		return err
 	}
-	s.sys.Shared, s.sys.Users = records, users
+	policies, err := records.policies(nil, changes, len(s.dbs))
+	if err != nil {
+		return err
+	}
+	s.sys.Shared, s.sys.Users, s.sys.Policies, s.sessions = records, users, policies, sessionTables{}.with(policies)
 	s.publishSystem()
 	return nil
 }
@@ -79,6 +83,7 @@ func (s *Store) Unload() {
 	defer s.mu.Unlock()
 	s.retireAll()
 	s.dbs, s.total = newDatabases(len(s.dbs))
+	s.sessions = sessionTables{}.with(s.sys.Policies)
 	s.published.unloaded.Store(true)
 	s.updatePressure()
 }

@@ -69,7 +69,11 @@ func (r *Reader) Find(key []byte) *Entry {
 func (r *Reader) Peek(key []byte) *Entry { return r.lookup(r.store.seeds.hash(key), key) }
 
 func (r *Reader) lookup(hash uint64, key []byte) *Entry {
-	return r.live(r.keys().find(hash, key))
+	e := r.live(r.keys().find(hash, key))
+	if e != nil && r.tx != nil {
+		r.tx.sessions.accessed(e.entry)
+	}
+	return e
 }
 
 // live returns a handle to e without its expired fields, or nil if nothing is left of e.
@@ -156,5 +160,5 @@ func (s *Store) dropPruned(e entry) {
 	}
 }
 
-// Used returns the total size of all keys and values in bytes, including any changes made so far.
-func (r *Reader) Used() int64 { return r.store.total.total }
+// Used returns the size of the dataset in bytes, including any changes made so far.
+func (r *Reader) Used() int64 { return r.store.usage().total }

@@ -16,7 +16,8 @@ type SharedKind uint8
 
 // Shared record kinds. The values are part of the snapshot format.
 const (
-	SharedUser SharedKind = 1 // a user's ACL rules; see UserRecord
+	SharedUser   SharedKind = 1 // a user's ACL rules; see UserRecord
+	SharedPolicy SharedKind = 2 // a session policy; see PolicyRecord
 )
 
 // SharedID identifies a shared record.
@@ -201,7 +202,13 @@ func (tx *Tx) PutShared(changes ...SharedChange) error {
 	if err != nil {
 		return err
 	}
+	policies, err := next.policies(s.sys.Policies, changes, len(s.dbs))
+	if err != nil {
+		return err
+	}
+	tx.sessions.settle()
+	tx.sessions.save()
 	tx.undo.saveSystem(s.sys)
-	s.sys.Shared, s.sys.Users = next, users
+	s.sys.Shared, s.sys.Users, s.sys.Policies, s.sessions = next, users, policies, s.sessions.with(policies)
 	return nil
 }

@@ -1,14 +1,18 @@
 package store
 
-import "github.com/holdfast/holdfast/internal/sys/slab"
+import (
+	"github.com/holdfast/holdfast/internal/sys/slab"
+	"github.com/holdfast/holdfast/store/session"
+)
 
 // Stats holds statistics for INFO and metrics.
 type Stats struct {
 	Databases  []DBStats  // indexed by database
-	UsedBytes  int64      // the sum of Entry.Size
+	UsedBytes  int64      // see Store.Used
 	Slabs      slab.Usage // memory that holds the keys and the values of up to MaxCopied bytes
 	Compacting bool       // Compact is in the middle of a pass over some database
 	Scripts    *Scripts
+	Sessions   []session.Stats // one for each session policy, sorted by name
 }
 
 // DBStats holds the statistics of one database.
@@ -27,10 +31,9 @@ const ttlSampleSize = 64
 func (s *Store) Stats(now int64) Stats {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	st := Stats{Databases: make([]DBStats, len(s.dbs)), Scripts: s.sys.Scripts}
+	st := Stats{Databases: make([]DBStats, len(s.dbs)), UsedBytes: s.usage().total, Scripts: s.sys.Scripts, Sessions: s.sessions.stats()}
 	for i := range s.dbs {
 		keys := s.dbs[i].keys
-		st.UsedBytes += keys.used.total
 		st.Slabs.Add(keys.arena.Usage())
 		st.Compacting = st.Compacting || keys.compaction.running
 		st.Databases[i] = DBStats{Keys: keys.len, Expiring: keys.expiring, AverageTTL: keys.averageTTL(now)}

@@ -191,6 +191,9 @@ func (b *buffer) clone(src []byte) []byte {
 
 func aliasString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) } //nolint:gosec // b has this length
 
+// aliasBytes returns the bytes of s, which must not be modified.
+func aliasBytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) } //nolint:gosec // s has this length
+
 // registry gives indexes to objects on the Go heap, so that slots can refer to them.
 type registry[T any] struct {
 	pages [][]T // paged, so that growing copies nothing

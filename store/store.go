@@ -71,11 +71,12 @@ type memoryState struct {
 
 // content is the state that Replace swaps out.
 type content struct {
-	dbs     []database
-	total   *usage // sum of all entry sizes
-	sys     System
-	seeds   seeds // derived from sys.HashSeed
-	waiters waiters
+	dbs      []database
+	total    *usage // sum of all entry sizes
+	sys      System
+	seeds    seeds // derived from sys.HashSeed
+	waiters  waiters
+	sessions sessionTables
 }
 
 // database is the numbered slot that holds a keyspace.
@@ -95,7 +96,7 @@ func New(databases int) *Store {
 	s.memory.ceiling.Store(math.MaxInt64)
 	s.seeds = newSeeds(s.sys.HashSeed)
 	s.tx.store = s
-	s.tx.tx = &s.tx
+	s.tx.tx, s.tx.sessions.tx = &s.tx, &s.tx
 	s.views.readers.New = func() any { return &Reader{store: s} }
 	return s
 }
@@ -165,6 +166,7 @@ func (s *Store) Update(timestamp int64, seed uint64, fn func(tx *Tx)) []Event {
 		s.mu.Unlock()
 	}()
 	fn(tx)
+	tx.sessions.settle()
 	finished = true
 	return tx.events
 }

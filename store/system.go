@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // System is the replicated state other than the keys. Its maps are copied on write, so a copy of
@@ -27,9 +28,10 @@ type System struct {
 	Health map[string]Health
 	// Shared holds the shared records. It is nil until the first master has added its users.
 	Shared *SharedRecords
-	// Users is derived from Shared. It is nil if Shared is nil.
-	Users   *acl.Users
-	Scripts *Scripts
+	// Users and Policies are derived from Shared. They are nil if Shared is nil.
+	Users    *acl.Users
+	Policies session.Policies
+	Scripts  *Scripts
 	// Ownership decides whether clients may write, and Import is the progress of replication from
 	// the peer. Both are nil if the cluster has never had a peer.
 	Ownership *ownership.State

@@ -3,6 +3,8 @@ package store
 import (
 	"slices"
 	"strings"
+
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // KeepTTL can be passed to Tx.Set as the expire time to preserve the TTL of an existing key.
@@ -20,6 +22,7 @@ type Tx struct {
 	journaling bool
 	changes    []Change
 	merges     merges
+	sessions   sessionRules
 }
 
 func (tx *Tx) open(now int64, seed uint64) {
@@ -46,6 +49,7 @@ func (tx *Tx) close() {
 
 // start marks the point that Undo rolls back to.
 func (tx *Tx) start(db int) {
+	tx.sessions.settle()
 	tx.commit()
 	tx.op, tx.db, tx.held.active, tx.merges.overwritten = 0, db, false, nil
 	tx.undo.start = tx.Savepoint()
@@ -61,6 +65,7 @@ func (tx *Tx) Begin(db int) {
 // BeginNested starts a command within the current one, with database db selected. Subsequent
 // changes get a new version. Undo reverts them together with the rest of the outer command.
 func (tx *Tx) BeginNested(db int) {
+	tx.sessions.settle()
 	tx.op, tx.db, tx.held.active, tx.held.changes = 0, db, true, 0
 	tx.version()
 }
@@ -112,6 +117,9 @@ func (tx *Tx) set(key []byte, v Value, expireTime int64) entry {
 		e = tx.expire(tx.db, e)
 	}
 	exists := e.header != nil
+	if exists {
+		tx.sessions.accessed(e)
+	}
 	switch {
 	case expireTime == KeepTTL && exists:
 		expireTime = e.expireTime
@@ -223,7 +231,7 @@ func (tx *Tx) Flush(db int) {
 	successor := newKeyspace(tx.store.total)
 	tx.undo.add(change{kind: flushed, entry: entry{keys: old.keys}, successor: successor})
 	*old = database{keys: successor, epoch: epoch}
-	tx.notifyFlushed("flush", db)
+	tx.keysReplaced("flush", db)
 }
 
 // FlushAll flushes every database.
@@ -246,11 +254,12 @@ func (tx *Tx) Swap(a, b int) {
 	if tx.journaling {
 		tx.changes = append(tx.changes, Change{Kind: SwappedDBs, DB: a, Other: b})
 	}
-	tx.notifyFlushed("swap", a)
-	tx.notifyFlushed("swap", b)
+	tx.keysReplaced("swap", a)
+	tx.keysReplaced("swap", b)
 }
 
 func (tx *Tx) saveDatabases() {
+	tx.sessions.settle()
 	if tx.undo.saveDatabases(tx.store.dbs) {
 		tx.work += databaseWork * int64(len(tx.store.dbs))
 	}
@@ -259,7 +268,9 @@ func (tx *Tx) saveDatabases() {
 	tx.merges.last, tx.held.values = nil, nil
 }
 
-func (tx *Tx) notifyFlushed(name string, db int) {
+// keysReplaced ends the sessions of a flushed or swapped database and records the event.
+func (tx *Tx) keysReplaced(name string, db int) {
+	tx.sessions.replaced(db)
 	tx.events = append(tx.events, Event{Class: ClassFlushed, Name: name, DB: db})
 }
 
@@ -337,7 +348,9 @@ func (tx *Tx) reseed(seed [2]uint64) bool {
 // expire removes e from database db if e has expired, or otherwise removes its expired fields. It
 // records the event and returns e if it still exists.
 func (tx *Tx) expire(db int, e entry) entry {
+	tx.sessions.accessed(e)
 	if e.expired(tx.now) {
+		tx.sessions.ending(e, session.Expired)
 		tx.remove(e)
 		tx.notify(ClassExpired, "expired", db, e.key())
 		return entry{}
@@ -346,6 +359,7 @@ func (tx *Tx) expire(db int, e entry) entry {
 	rest := tx.editExpired(e)
 	tx.work += expiryWork(e.keys.borrow(e.value), rest)
 	tx.replace(e, rest)
+	tx.sessions.fieldsExpired(e)
 	tx.notify(ClassHash, EventFieldsExpired, db, e.key())
 	tx.events[len(tx.events)-1].Number = uint64(fields - rest.Len())
 	if e.linked {
@@ -362,6 +376,7 @@ func (tx *Tx) insert(e entry) {
 	tx.hold(entryOverhead + len(e.key()))
 	tx.undo.add(change{kind: inserted, entry: e})
 	e.keys.link(e)
+	tx.sessions.written(e, 1, false)
 	if strings.Contains(tx.store.sys.Settings.NotifyEvents, "n") {
 		tx.notify(ClassNew, "new", tx.db, e.key())
 	}
@@ -376,6 +391,7 @@ func (tx *Tx) assign(e entry, st state) {
 	tx.work += max(int64(old.size)-int64(st.value.size), 0) / 2 // a journal gets a copy of the old value
 	free := tx.undo.assigning(e, st.value)
 	e.keys.assign(e, st)
+	tx.sessions.written(e, 0, st.value == old)
 	if free {
 		e.keys.free(old)
 	}
@@ -397,4 +413,5 @@ func (tx *Tx) remove(e entry) {
 	tx.undo.add(change{kind: removed, entry: e, removal: before})
 	keys.unlink(e)
 	keys.setRemoval(shard, max(before, e.version))
+	tx.sessions.written(e, -1, false)
 }

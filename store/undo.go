@@ -11,11 +11,11 @@ type undo struct {
 	changes []change // oldest first
 	edits   collection.Log
 	start   Savepoint
-	// These fields hold the value of len(changes) when the databases and the system state,
-	// respectively, were last saved. Each needs to be saved only once between two savepoints.
-	databases, system int
-	last              int    // len(changes) at the last savepoint
-	ops               uint64 // operation counter at the last savepoint
+	// These fields hold the value of len(changes) when the databases, the system state and the
+	// session tables were last saved. Each needs to be saved only once between two savepoints.
+	databases, system, sessions int
+	last                        int    // len(changes) at the last savepoint
+	ops                         uint64 // operation counter at the last savepoint
 }
 
 // change is one undo record, usually for a single entry. Whatever a change displaced stays
@@ -27,7 +27,7 @@ type change struct {
 	state      state      // previous state of an assigned entry
 	removal    uint64     // for a removed entry, its shard's previous removal version
 	maxVersion uint64     // previous entry.keys.maxVersion
-	saved      *savedCopy // previous databases or system state
+	saved      *savedCopy // previous databases, system state or session tables
 	successor  *keyspace  // the keyspace that replaced a flushed one
 }
 
@@ -35,6 +35,7 @@ type change struct {
 type savedCopy struct {
 	databases []database
 	system    *System
+	sessions  sessionTables
 }
 
 type changeKind uint8
@@ -45,7 +46,7 @@ const (
 	assigned
 	removed
 	flushed
-	replaced // the databases or the system state were replaced
+	replaced // the state in change.saved was replaced
 )
 
 // maxRetainedChanges is the largest undo buffer capacity (100 KB) kept for the next command.
@@ -93,6 +94,16 @@ func (u *undo) saveDatabases(dbs []database) bool {
 	return true
 }
 
+// saveSessions is like saveDatabases, but for the session tables.
+func (u *undo) saveSessions(tables sessionTables) bool {
+	if u.sessions > u.last {
+		return false
+	}
+	u.add(change{kind: replaced, saved: &savedCopy{sessions: append(sessionTables{}, tables...)}})
+	u.sessions = len(u.changes)
+	return true
+}
+
 // commit frees what the command's changes displaced, and empties the undo log.
 func (tx *Tx) commit() {
 	u := &tx.undo
@@ -121,7 +132,7 @@ func (tx *Tx) commit() {
 func (u *undo) truncate(n int) {
 	clear(u.changes[n:]) // release values and keyspaces
 	u.changes = u.changes[:n]
-	u.databases, u.system, u.last = min(u.databases, n), min(u.system, n), n
+	u.databases, u.system, u.sessions, u.last = min(u.databases, n), min(u.system, n), min(u.sessions, n), n
 }
 
 // Savepoint marks a point within a command that UndoTo can roll back to.
@@ -135,6 +146,7 @@ type Savepoint struct {
 // Savepoint returns a savepoint for the current state. The savepoint is valid until the command
 // completes or UndoTo rolls back to an earlier one.
 func (tx *Tx) Savepoint() Savepoint {
+	tx.sessions.settle()
 	tx.undo.last, tx.undo.ops = len(tx.undo.changes), tx.store.sys.Ops
 	return Savepoint{
 		changes: tx.undo.last, events: len(tx.events), recorded: len(tx.changes), merged: len(tx.merges.overwritten),
@@ -145,6 +157,7 @@ func (tx *Tx) Savepoint() Savepoint {
 // UndoTo reverts every change and event since the savepoint.
 func (tx *Tx) UndoTo(p Savepoint) {
 	u := &tx.undo
+	tx.sessions.reset()
 	u.edits.Rollback(p.edits)
 	for i := len(u.changes) - 1; i >= p.changes; i-- {
 		tx.revert(&u.changes[i])
@@ -173,6 +186,9 @@ func (tx *Tx) revert(c *change) {
 		if c.saved.system != nil {
 			tx.store.sys = *c.saved.system
 			tx.store.seeds = newSeeds(tx.store.sys.HashSeed)
+		}
+		if c.saved.sessions != nil {
+			tx.store.sessions = c.saved.sessions
 		}
 		if c.saved.databases != nil {
 			copy(tx.store.dbs, c.saved.databases)

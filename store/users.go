@@ -113,6 +113,9 @@ func (r *Reader) User(name string) *acl.User {
 	return r.lastUser.user
 }
 
+// Caller returns the most recent result of Reader.User.
+func (r *Reader) Caller() *acl.User { return r.lastUser.user }
+
 // CanSeeKey reports whether the user most recently returned by Reader.User may see the name of the
 // given key. It returns true if that user is nil.
 func (r *Reader) CanSeeKey(key string) bool {
@@ -129,6 +132,9 @@ func (f *Frozen) User(name string) *acl.User {
 	f.user = f.system.Users.Find(name)
 	return f.user
 }
+
+// Caller is like Reader.Caller.
+func (f *Frozen) Caller() *acl.User { return f.user }
 
 // CanSeeKey is like Reader.CanSeeKey.
 func (f *Frozen) CanSeeKey(key string) bool {

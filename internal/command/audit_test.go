@@ -79,14 +79,7 @@ func (a *audit) fixtureKeys(spec *command.Spec) []string {
 
 func newAudit(t *testing.T) *audit {
 	t.Helper()
-	table, err := command.Join(command.DataSpecs(), command.PublishSpecs(), command.InternalSpecs(), []*command.Spec{{
-		Name: "acl", Arity: -2, Sub: []*command.Spec{command.ACLSetUser(), command.ACLDelUser()},
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	a := &audit{memory: newMemory(t, 2), generator: extreme.Generator{Huge: auditHuge(), Many: auditMany}}
-	a.table = table
+	a := &audit{memory: newPolicyMemory(t), generator: extreme.Generator{Huge: auditHuge(), Many: auditMany}}
 	a.setScriptLimits(100, 0)
 	a.load(t)
 	huge := a.generator.HugeString()
@@ -100,7 +93,8 @@ func newAudit(t *testing.T) *audit {
 		"width": {"10000"}, "height": {"10000"}, "encoding": {"u8"}, "operation": {"AND", "OR", "NOT", "ONE", "DIFF"},
 		"pattern": {"*", "#", "string:*", "hash:small->*"}, "type": {"string"}, "ttl": {"0"},
 		"serialized-value": payloads,
-		"script":           {auditScript, strings.Repeat("a=a+a ", auditHuge()/6)}, "sha1": {script.SHA1(auditScript)},
+		"name":             {"audit"}, "prefix": {"session:"}, "path": {"@json"},
+		"script": {auditScript, strings.Repeat("a=a+a ", auditHuge()/6)}, "sha1": {script.SHA1(auditScript)},
 		"function": {"f"}, "library-name": {"audit"}, "rule": {"on", "~" + huge, ">" + huge},
 		"function-code": {auditLibrary, auditLibrary + strings.Repeat(" local function f() a=a+a end", 100) + "--" + huge},
 	}
@@ -159,8 +153,7 @@ func (a *audit) load(t *testing.T) {
 	a.loadStreams(t)
 	a.do(t, append([]string{"HEXPIRE", "hash:expiring", "1000", "FIELDS", "1000"}, numbered(1000, "%d")...)...)
 	a.do(t, "MSET", "string:small", "1", "string:huge", huge, "string:copied", copied, "string:digits", "1."+strings.Repeat("1", auditHuge()), huge, "1")
-	users := command.ShareUsers(command.UsersAddMissing, nil)
-	a.dispatch(a.table.ByName(users[0]), 0, byteArgs(users))
+	a.do(t, "SESSION", "POLICY", "SET", "audit", "PREFIX", "session:", "OWNER", "@json", "TOMBSTONE", "1")
 	a.do(t, "SCRIPT", "LOAD", auditScript)
 	a.do(t, "FUNCTION", "LOAD", auditLibrary)
 	a.do(t, "FUNCTION", "LOAD", "#!lua name=huge\nredis.register_function('g', function() end) --"+huge)
@@ -241,27 +234,34 @@ func (a *audit) reset() {
 			tx.Set([]byte(key), v, 0)
 		}
 		tx.ChangeSystem(func(s *store.System) { *s = a.system })
+		_ = tx.PutShared() // recreates the table of a deleted policy
+		tx.MaintainSessions()
 	})
 }
 
 // execute runs a command the given number of times as one request, as a transaction would.
 func (a *audit) execute(args []string, times int) (cost testkit.Cost, work int64, reply resp.Value) {
 	a.reset()
-	c := command.Call{Args: byteArgs(args)}
-	c.Spec, _ = a.table.Lookup(c.Args)
 	if slices.Contains(args, "append") {
 		// APPEND takes constant time only when amortized, so trigger the reallocation in a call
 		// that is not measured.
 		a.run("audit", byteArgs([]string{"APPEND", args[len(args)-2], "x"}))
 	}
-	a.update(func(tx *store.Tx) {
+	return a.measure(args, times)
+}
+
+// measure is like execute, but starts from the current state. It undoes the last execution.
+func (m *memory) measure(args []string, times int) (cost testkit.Cost, work int64, reply resp.Value) {
+	c := command.Call{Args: byteArgs(args)}
+	c.Spec, _ = m.table.Lookup(c.Args)
+	m.update(func(tx *store.Tx) {
 		cost = testkit.Measure(func() {
 			for i := range times {
 				var r resp.Value
 				if c.Spec.Do.Route == command.RouteRead {
-					r = c.Read(&tx.Reader, a)
+					r = c.Read(&tx.Reader, m)
 				} else {
-					r = c.Write(tx, a)
+					r = c.Write(tx, m)
 				}
 				if i == 0 {
 					reply = r
@@ -269,6 +269,7 @@ func (a *audit) execute(args []string, times int) (cost testkit.Cost, work int64
 			}
 		})
 		work = tx.Work()
+		tx.Undo()
 	})
 	return cost, work, reply
 }

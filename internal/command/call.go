@@ -120,6 +120,7 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 		if reply = do.Apply(tx, c.Args); tx.HasUnfinishedEdit() {
 			panic("command: a collection was edited but not stored") //nolint:forbidigo // a bug; the caller undoes the edit
 		}
+		tx.EnforcePolicies()
 		events := tx.Events()
 		o.Applied(c, events[min(first, len(events)):])
 		// Charge for all added data. A copied value may share memory with the original for now, but

@@ -21,9 +21,10 @@ func dumpSpecs() []*Spec {
 		{
 			Name: "restore", Arity: -4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0",
 			Complexity: "O(N) in the size of the value",
-			Summary:    "Creates a key from a DUMP payload produced by Holdfast or Redis. APPEND, a Holdfast extension, appends a stream payload to an existing stream.",
-			Syntax:     "key ttl serialized-value [REPLACE | APPEND] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-			Do:         restoreHandler(),
+			Summary: "Creates a key from a DUMP payload produced by Holdfast or Redis. " +
+				"APPEND and SINCE are Holdfast extensions: APPEND adds a stream payload to an existing stream, and SINCE sets the start time of a restored session.",
+			Syntax: "key ttl serialized-value [REPLACE | APPEND] [ABSTTL] [IDLETIME seconds] [FREQ frequency] [SINCE unix-time-milliseconds]",
+			Do:     restoreHandler(),
 		},
 	}
 }
@@ -108,6 +109,7 @@ type restoreOp struct {
 	append       bool  // add the payload to a stream, which lets an import send a large stream in parts
 	idle         int64 // seconds since the last access
 	frequency    int64 // LFU counter, as shown by OBJECT FREQ
+	since        int64 // start time of the session in the value, in ms; 0 for now
 }
 
 // heavyPayload is the payload size above which RESTORE may take milliseconds.
@@ -134,17 +136,19 @@ func parseRestore(args [][]byte) (op restoreOp, err error) {
 		case is(args[i], "idletime") && hasValue && accessOption != "freq":
 			i++
 			accessOption = "idletime"
-			if op.idle, err = parseUpTo(math.MaxInt64, args[i], resp.ErrIdleTime); err != nil {
-				return restoreOp{}, err
-			}
+			op.idle, err = parseUpTo(math.MaxInt64, args[i], resp.ErrIdleTime)
 		case is(args[i], "freq") && hasValue && accessOption != "idletime":
 			i++
 			accessOption = "freq"
-			if op.frequency, err = parseUpTo(255, args[i], resp.ErrFrequency); err != nil {
-				return restoreOp{}, err
-			}
+			op.frequency, err = parseUpTo(255, args[i], resp.ErrFrequency)
+		case is(args[i], "since") && hasValue:
+			i++
+			op.since, err = parseUpTo(math.MaxInt64, args[i], resp.ErrSessionSince)
 		default:
-			return restoreOp{}, resp.ErrSyntax
+			err = resp.ErrSyntax
+		}
+		if err != nil {
+			return restoreOp{}, err
 		}
 	}
 	n, err := parseUpTo(math.MaxInt64, args[2], resp.ErrTTL)
@@ -184,6 +188,7 @@ func restore(tx *store.Tx, op restoreOp) resp.Value {
 	}
 	e := tx.Set(op.key, v, expireTime)
 	tx.Notify(store.ClassGeneric, "restore", op.key)
+	tx.BackdateSessions(op.since)
 	if op.idle > 0 {
 		e.SetAccessTime(tx.Now() - min(op.idle, tx.Now()/1000)*1000)
 	}

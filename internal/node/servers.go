@@ -32,6 +32,7 @@ func dataTable(src clusterapi.Source, admin *adminapi.Config) (*command.Table, e
 	var table *command.Table
 	table, err := command.Join(
 		command.DataSpecs(respserver.MemorySpecs()...),
+		command.SessionSpecs(),
 		command.InternalSpecs(),
 		command.TableSpecs(func() *command.Table { return table }),
 		respserver.ConnectionSpecs(),

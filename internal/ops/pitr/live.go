@@ -96,7 +96,7 @@ func (o Offline) RestoreLive(ctx context.Context, p Target) (report string, err 
 	} else if l.failed > 0 {
 		err = fmt.Errorf("%s could not be written; the first error was: %w", countKeys(l.failed), l.firstFailure)
 	}
-	return p.logReport(r) + p.keyReport(r, "Restored", max(0, l.written-l.revoked), l.repair.Withheld()) + l.report(), err
+	return p.logReport(r) + p.keyReport(r, "Restored", max(0, l.written-l.revoked-l.repair.Blocked()), l.repair.Withheld()) + l.report(), err
 }
 
 // join checks that the cluster's log contains the source's last entry, and replays what follows.
@@ -253,6 +253,10 @@ func (l *liveRestore) deleteRevoked(ctx context.Context) error {
 func (l *liveRestore) report() (report string) {
 	if l.revoked > 0 {
 		report += fmt.Sprintf("Of the withheld keys, %s had to be deleted again after racing with a client's command.\n", countKeys(l.revoked))
+	}
+	if n := l.repair.Blocked(); n > 0 {
+		report += fmt.Sprintf("Session policies discarded %s because of a tombstone or MAXPEROWNER.\n"+
+			"To restore sessions that have a tombstone, rerun the command after TOMBSTONE seconds.\n", countKeys(n))
 	}
 	if l.gap != nil {
 		report += fmt.Sprintf("Skipped %s that the cluster already has.\n"+

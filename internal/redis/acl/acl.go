@@ -87,12 +87,13 @@ func (u *User) Check(c *Call) (d Denial, at int) {
 
 // Covers reports whether u has a key pattern that matches every key with the given prefix.
 func (u *User) Covers(prefix string) bool {
-	for i := range u.selectors {
-		if s := &u.selectors[i]; s.allKeys || slices.ContainsFunc(s.keys, func(k keyPattern) bool { return k.covers(prefix) }) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(u.selectors, func(s selector) bool { return s.covers(prefix, 0) })
+}
+
+// PermitsPrefix reports whether one selector permits both the command and the given access to every
+// key with the prefix.
+func (u *User) PermitsPrefix(c Command, use Access, prefix string) bool {
+	return slices.ContainsFunc(u.selectors, func(s selector) bool { return s.commands.has(c) && s.covers(prefix, use) })
 }
 
 // CanSeeKey reports whether u may see a key's name, that is, whether any of u's key patterns

@@ -91,6 +91,11 @@ func (s *selector) permitsAllKeys(use Access) bool {
 	return slices.ContainsFunc(s.keys, func(k keyPattern) bool { return k.pattern == "*" && k.use&use == use })
 }
 
+// covers reports whether s grants the given access to every key with the prefix.
+func (s *selector) covers(prefix string, use Access) bool {
+	return s.allKeys || slices.ContainsFunc(s.keys, func(k keyPattern) bool { return k.use&use == use && k.covers(prefix) })
+}
+
 // permitsChannel reports whether s permits a channel or pattern. A requested pattern must be
 // identical to one of the selector's patterns, because it could otherwise match channels that the
 // user may not read.

@@ -1,0 +1,202 @@
+package command_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/script"
+	"github.com/holdfast/holdfast/store"
+)
+
+// newPolicyMemory returns a memory with the SESSION command and with users, which policies require.
+func newPolicyMemory(tb testing.TB) *memory {
+	tb.Helper()
+	m := newMemory(tb, 3)
+	var err error
+	m.table, err = command.Join(command.DataSpecs(), command.SessionSpecs(), command.PublishSpecs(), command.InternalSpecs(), []*command.Spec{{
+		Name: "acl", Arity: -2, Sub: []*command.Spec{command.ACLSetUser(), command.ACLDelUser()},
+	}})
+	if err != nil {
+		tb.Fatal(err)
+	}
+	users := command.ShareUsers(command.UsersAddMissing, nil)
+	m.dispatch(m.table.ByName(users[0]), 0, byteArgs(users))
+	return m
+}
+
+// want executes a command line, followed by more arguments, and checks the start of its reply.
+func (m *memory) want(tb testing.TB, want, line string, more ...string) {
+	tb.Helper()
+	m.events = nil
+	if got := m.run("", byteArgs(append(strings.Fields(line), more...))).Append(nil, 2); !strings.HasPrefix(string(got), want) {
+		tb.Fatalf("%s: got %.200q, want %q", line, got, want)
+	}
+}
+
+func (m *memory) finishIndexing() {
+	for m.store.SessionMaintenanceDue(m.now) {
+		m.store.Update(m.now, 0, (*store.Tx).MaintainSessions)
+	}
+}
+
+const passportPolicy = "SESSION POLICY SET web PREFIX sess: OWNER @json/passport/user TOMBSTONE 60 MAXAGE 43200"
+
+// passportSession returns the key and the 600-byte value of a typical session.
+func passportSession(i int) (key, value string) {
+	head := `{"cookie":{"originalMaxAge":86400000,"expires":"2027-01-15T08:00:00.000Z","secure":true,"httpOnly":true,"path":"/"},"data":"`
+	tail := fmt.Sprintf(`","passport":{"user":%d}}`, i/3)
+	return fmt.Sprintf("sess:%032x", i), head + strings.Repeat("x", 600-len(head)-len(tail)) + tail
+}
+
+func (m *memory) logIn(tb testing.TB, sessions int) {
+	tb.Helper()
+	for i := range sessions {
+		key, value := passportSession(i)
+		m.want(tb, "+OK", "SET", key, value, "EX", "86400")
+	}
+}
+
+// Redis has no SESSION command, so these scripts run only against the store.
+func TestSessionScripts(t *testing.T) {
+	for _, path := range script.Paths(t, "testdata/sessions") {
+		s := parsed(t, path)
+		t.Run(s.Name, func(t *testing.T) { s.Run(t, newPolicyMemory(t), script.Options{Proto: 3}) })
+	}
+}
+
+// One command lists or ends at most 1,000 sessions, and none until all are indexed (P7).
+func TestSessionCommandsAreBounded(t *testing.T) {
+	const policy, value = "SESSION POLICY SET web PREFIX s: OWNER @json TOMBSTONE 60", "42"
+	m := newPolicyMemory(t)
+	m.want(t, "+OK", "MSET", numbered(2500, "s:%d", value)...)
+	m.want(t, "+OK", policy)
+	m.want(t, "-TRYAGAIN", "SESSION LIST web 42")
+	m.want(t, "-TRYAGAIN", "SESSION REVOKE web 42")
+	m.finishIndexing()
+	m.want(t, "+OK", policy+" MAXAGE 60 MAXPEROWNER 1") // the scan for MAXAGE does not block commands
+	m.want(t, "*1000\r\n", "SESSION LIST web 42")
+	m.want(t, "+OK", "SET s:new", value)
+	m.want(t, "*2\r\n:1000\r\n:501\r\n", "SESSION REVOKE web 42")
+	m.want(t, ":1\r\n", "EXISTS s:new")
+	for i := range 15 {
+		m.want(t, "+OK", fmt.Sprintf("SESSION POLICY SET p%d PREFIX %[1]d: IDLENGTH 1 TOMBSTONE 1", i))
+	}
+	m.want(t, "-ERR a cluster can have at most 16", "SESSION POLICY SET last PREFIX last IDLENGTH 1 TOMBSTONE 1")
+}
+
+// A visitor cannot hide a session by inflating it: the write either gets its owner or fails (P7).
+func TestHugeSessionsCannotEscapeRevocation(t *testing.T) {
+	const size, owner = 32<<20 - 100, `,"passport":{"user":42}}`
+	m := newPolicyMemory(t)
+	m.want(t, "+OK", passportPolicy)
+	m.want(t, "+OK", "SET sess:long", `{"a":"`+strings.Repeat("x", size)+`"`+owner)
+	m.want(t, "+OK", "SET sess:deep", `{"a":`+strings.Repeat("[", 100_000)+strings.Repeat("]", 100_000)+owner)
+	m.want(t, "-"+string(resp.ErrWork), "SET sess:dense", `{"a":[`+strings.Repeat(`"",`, size/3)+`0]`+owner)
+	if _, work, _ := m.measure([]string{"EXPIRE", "sess:long", "100"}, 1); work > 10*store.KeyWork {
+		t.Errorf("EXPIRE was charged %d, so it has read the value", work)
+	}
+	m.want(t, "*2\r\n:2\r\n:0\r\n", "SESSION REVOKE web 42")
+	m.want(t, ":0\r\n", "DBSIZE")
+}
+
+// Sessions and tombstones stay within their memory budgets, and count as used memory.
+func TestMemoryOfSessions(t *testing.T) {
+	const sessions = 20_000
+	m := newPolicyMemory(t)
+	m.logIn(t, sessions)
+	check := func(what string, budget int64) {
+		with, counted := footprint(m.store), m.store.Used()
+		m.want(t, ":1", "SESSION POLICY DEL web")
+		actual, counted := (with-footprint(m.store))/sessions, (counted-m.store.Used())/sessions
+		if t.Logf("a %s uses %d bytes and is counted as %d", what, actual, counted); actual > budget || counted < actual*3/4 {
+			t.Errorf("want at most %d bytes, most of which are counted", budget)
+		}
+	}
+	m.want(t, "+OK", passportPolicy)
+	m.finishIndexing()
+	check("session", 160)
+	m.want(t, "+OK", passportPolicy)
+	m.finishIndexing()
+	for user := range sessions/3 + 1 {
+		m.want(t, "*2", fmt.Sprint("SESSION REVOKE web ", user))
+	}
+	check("tombstone", 64)
+}
+
+// P7: the rules and the readers use little more memory or CPU time than they are charged for.
+func TestCostAuditOfSessionPolicies(t *testing.T) {
+	a, n := newAudit(t), auditHuge()
+	check := func(args ...string) {
+		t.Helper()
+		if cost, work, covered := a.Check(func() (testkit.Cost, int64) {
+			cost, work, _ := a.measure(args, 1)
+			return cost, work
+		}); !covered {
+			t.Errorf("%s: allocated %d bytes in %v, but was charged %d", abbreviated(args), cost.Bytes, cost.CPU, work)
+		}
+	}
+	for format, c := range map[string]struct {
+		start  string
+		tokens []string
+	}{
+		"json":       {`{"a":[`, []string{"[", `"",`, `"\u0041",`, `{"a":`, `0],"\u0075u":[`}},
+		"php":        {`a:99999:{`, []string{"i:0;a:1:{", "i:0;N;", `s:1:"a";R:1;`}},
+		"phpsession": {"", []string{"a|N;", "a|a:0:{}"}},
+		"pickle":     {"\x80\x04}", []string{"(", "N", "N\x94", "NNs", "}\x94h\x00"}},
+		"msgpack":    {"\xde\xff\xff", []string{"\x91", "\xc0", "\xa1a"}},
+		"marshal":    {"\x04\x08{\x02\xff\xff", []string{"[\x06", "0", ":\x06a;\x00", "\"\x00@\x06"}},
+	} {
+		a.do(t, "SESSION", "POLICY", "SET", format, "PREFIX", format+":", "OWNER", "@"+format+"/u", "TOMBSTONE", "1", "MAXAGE", "1")
+		for _, token := range c.tokens {
+			check("SET", format+":k", c.start+strings.Repeat(token, n/len(token)))
+		}
+	}
+	a.do(t, append([]string{"MSET"}, numbered(auditElements, "json:%d", `{"u":1}`)...)...)
+	check("SET", "json:"+a.generator.HugeString(), `{"u":1}`)
+	check(append([]string{"MSET"}, numbered(auditMany, "json:%d", `{"u":2%d}`)...)...)
+	check(append([]string{"DEL"}, numbered(auditMany, "json:%d")...)...)
+	check("SESSION", "LIST", "json", "1")
+	check("SESSION", "REVOKE", "json", "1")
+	check("SESSION", "DRYRUN", "PREFIX", "", "OWNER", "@json/u")
+	a.do(t, strings.Fields("SESSION POLICY SET json PREFIX json: OWNER @json/u TOMBSTONE 1 MAXPEROWNER 1000")...)
+	check(append([]string{"MSET"}, numbered(20, "json:new%d", `{"u":1}`)...)...)
+}
+
+// BenchmarkSessionWrites measures a SET of 600 bytes among 100,000 sessions, and a logout followed
+// by a login.
+func BenchmarkSessionWrites(b *testing.B) {
+	const sessions = 100_000
+	for _, policy := range []bool{false, true} {
+		m := newPolicyMemory(b)
+		if policy {
+			m.want(b, "+OK", passportPolicy)
+		}
+		m.logIn(b, sessions)
+		run, calls := runner(b, m.table, m.store), make([][][]byte, sessions)
+		for i := range calls {
+			key, value := passportSession(i)
+			calls[i] = byteArgs([]string{"SET", key, value, "EX", "86400"})
+		}
+		b.Run(fmt.Sprint("update/policy=", policy), func(b *testing.B) {
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				sink = run(calls[i%sessions])
+			}
+		})
+		b.Run(fmt.Sprint("logout+login/policy=", policy), func(b *testing.B) {
+			b.ReportAllocs()
+			del := byteArgs([]string{"DEL", ""})
+			for i := 0; b.Loop(); i++ {
+				set := calls[i%sessions]
+				del[1] = set[1]
+				run(del)
+				set[1][len("sess:")]++
+				sink = run(set)
+			}
+		})
+	}
+}

@@ -1,0 +1,12 @@
+package resp
+
+// Errors related to session policies. They never repeat an argument, because it may be an owner.
+const (
+	ErrNoPolicy           = Error("ERR no such session policy")
+	ErrPolicyWithoutOwner = Error("ERR the session policy has no OWNER, so its sessions cannot be listed or revoked")
+	ErrPolicyIndexing     = Error("TRYAGAIN Not executed: the session policy is still indexing existing keys")
+	ErrSessionPrefix      = Error("NOPERM No permissions to access all keys with the policy's prefix")
+	ErrSessionOwner       = Error("ERR an owner must be 1 to 256 bytes long")
+	ErrSessionID          = Error("ERR a session ID must be 16 hex digits, as returned by SESSION LIST")
+	ErrSessionSince       = Error("ERR Invalid SINCE value, must be >= 0")
+)

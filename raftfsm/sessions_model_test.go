@@ -1,0 +1,312 @@
+package raftfsm_test
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/session"
+)
+
+// Values of modelKey.user that do not name an owner. All are valid JSON.
+const anonymous, unreadable = "null", "true"
+
+type modelKey struct {
+	user       string // the member that the policy's path selects
+	expireTime int64
+	owner      string // "" unless the key is a session
+	since      int64
+	step       int // the step in which the session began
+}
+
+// policyModel is a naive implementation of one session policy for database 0.
+type policyModel struct {
+	now                            int64
+	step                           int
+	tombstone, maxAge, maxPerOwner int64
+	keys, otherDB                  map[string]*modelKey
+	ended                          map[[2]string]int64 // by key and owner
+}
+
+func (m *policyModel) end(name string) {
+	if k := m.keys[name]; k != nil && k.owner != "" {
+		if m.tombstone > 0 {
+			m.ended[[2]string{name, k.owner}] = m.now
+		}
+		k.owner = ""
+	}
+}
+
+func (m *policyModel) remove(name string) {
+	m.end(name)
+	delete(m.keys, name)
+}
+
+func (k *modelKey) expired(now int64) bool { return k.expireTime != 0 && k.expireTime <= now }
+
+// find returns a key, unless it has to remove the key as expired.
+func (m *policyModel) find(name string) *modelKey {
+	if k := m.keys[name]; k != nil && k.expired(m.now) {
+		m.remove(name)
+	}
+	return m.keys[name]
+}
+
+func (m *policyModel) setExpireTime(k *modelKey, expireTime int64) {
+	if k.expireTime = expireTime; k.owner != "" && m.maxAge > 0 {
+		k.expireTime = min(cmp.Or(expireTime, 1<<62), k.since+1000*m.maxAge)
+	}
+}
+
+// begin gives a key the owner in its value, and reports whether that starts a session.
+func (m *policyModel) begin(k *modelKey) bool {
+	begins := k.owner == "" && k.user != anonymous && k.user != unreadable
+	if begins {
+		k.owner, k.since, k.step = k.user, m.now, m.step
+	}
+	m.setExpireTime(k, k.expireTime)
+	return begins
+}
+
+func (m *policyModel) set(name, user string, expireTime int64) {
+	k := cmp.Or(m.find(name), &modelKey{})
+	m.keys[name], k.user, k.expireTime = k, user, expireTime
+	for of, at := range m.ended {
+		if user != k.owner && of[0] == name && (of[1] == user || user == unreadable) && m.now < at+1000*m.tombstone {
+			m.remove(name)
+			return
+		}
+	}
+	if user != k.owner && user != unreadable {
+		m.end(name)
+	}
+	if m.begin(k) && m.maxPerOwner > 0 && len(m.sessions(user)) > int(m.maxPerOwner) {
+		live := slices.DeleteFunc(m.sessions(user), func(name string) bool { return m.find(name) == nil })
+		for _, old := range live[:max(len(live)-int(m.maxPerOwner), 0)] {
+			m.remove(old)
+		}
+	}
+}
+
+func sessionID(name string) string { return session.IDOf([]byte(name)).String() }
+
+// sessions returns the names of an owner's sessions, oldest first.
+func (m *policyModel) sessions(owner string) (names []string) {
+	for name, k := range m.keys {
+		if k.owner == owner {
+			names = append(names, name)
+		}
+	}
+	slices.SortFunc(names, func(a, b string) int {
+		return cmp.Or(m.keys[a].step-m.keys[b].step, cmp.Compare(sessionID(a), sessionID(b)))
+	})
+	return names
+}
+
+func (m *policyModel) maintain(scan bool) {
+	maps.DeleteFunc(m.ended, func(_ [2]string, at int64) bool { return at+1000*m.tombstone <= m.now })
+	for name, k := range m.keys {
+		if scan {
+			if k.expired(m.now) {
+				m.begin(k)
+				m.remove(name)
+			} else {
+				m.begin(k)
+			}
+		}
+	}
+}
+
+func (m *policyModel) forgetSessions() {
+	for _, k := range m.keys {
+		k.owner = ""
+	}
+}
+
+// policyRun applies the same random steps to a model and to two nodes.
+type policyRun struct {
+	*policyLog
+	m   policyModel
+	rnd *rand.Rand
+}
+
+// The model has enough keys for the table to outgrow a single block.
+const modelKeys, modelOwners = 200, 80
+
+func (r *policyRun) key() string   { return fmt.Sprint("s:", r.rnd.IntN(modelKeys)) }
+func (r *policyRun) owner() string { return fmt.Sprint(r.rnd.IntN(1 + r.rnd.IntN(modelOwners))) }
+
+// write returns a random write command and a function that applies it to the model.
+func (r *policyRun) write() (line string, apply func()) {
+	m, name, other, expireTime := &r.m, r.key(), r.key(), r.now+1+r.rnd.Int64N(20_000)
+	ifExists := func(fn func(k *modelKey)) func() {
+		return func() {
+			if k := m.find(name); k != nil {
+				fn(k)
+			}
+		}
+	}
+	switch n := r.rnd.IntN(16); {
+	case n == 0:
+		return "del " + name, func() { m.remove(name) }
+	case n == 1:
+		return "persist " + name, ifExists(func(k *modelKey) { m.setExpireTime(k, 0) })
+	case n == 2:
+		return fmt.Sprint("pexpireat ", name, " ", expireTime), ifExists(func(k *modelKey) { m.setExpireTime(k, expireTime) })
+	case n == 3 && name != other:
+		return "rename " + name + " " + other, ifExists(func(k *modelKey) { m.remove(name); m.set(other, k.user, k.expireTime) })
+	case n == 4 && name != other:
+		return "copy " + name + " " + other + " replace", ifExists(func(k *modelKey) { m.set(other, k.user, k.expireTime) })
+	}
+	user := []string{anonymous, unreadable, r.owner()}[min(r.rnd.IntN(12), 2)]
+	return fmt.Sprintf(`set %s {"u":%s} pxat %d`, name, user, expireTime), func() { m.set(name, user, expireTime) }
+}
+
+// writes executes several writes separately, in a transaction, in a script, or in a script that
+// exceeds its memory limit and is rolled back.
+func (r *policyRun) writes(form int) {
+	const separate, atomic, scripted, stopped = 0, 1, 2, 3
+	var requests []command.Request
+	script := ""
+	for range 1 + r.rnd.IntN(4) {
+		line, apply := r.write()
+		requests = append(requests, r.calls(line)...)
+		script += "redis.pcall('" + strings.Join(strings.Fields(line), "','") + "') "
+		if r.m.step++; form != stopped {
+			apply()
+		}
+	}
+	switch form {
+	case separate:
+		r.submit(requests...)
+	case atomic:
+		r.submit(transaction(nil, requests...))
+	case scripted:
+		r.submit(r.call("eval", script, "0"))
+	case stopped:
+		last := []string{"'ping'", "'flushdb'", "'swapdb',0,1"}[r.rnd.IntN(3)]
+		r.submit(r.call("eval", script+"redis.pcall("+last+") "+script+"return string.rep('x', 1e8)", "0"))
+	}
+}
+
+func (r *policyRun) setPolicy(created bool) {
+	m, before := &r.m, r.m.maxAge
+	m.tombstone, m.maxAge, m.maxPerOwner = 3*r.rnd.Int64N(4), 4*r.rnd.Int64N(4), 3*r.rnd.Int64N(3)
+	r.do(fmt.Sprintf("session policy set p prefix s: owner @json/u tombstone %d maxage %d maxperowner %d", m.tombstone, m.maxAge, m.maxPerOwner))
+	m.maintain(created || m.maxAge != 0 && (before == 0 || m.maxAge < before))
+}
+
+func (r *policyRun) revoke() {
+	owner, option := r.owner(), []string{"", "id", "except"}[r.rnd.IntN(3)]
+	names := r.m.sessions(owner)
+	chosen := append(names, r.key())[r.rnd.IntN(len(names)+1)]
+	for _, name := range names {
+		if option == "" || (option == "id") == (name == chosen) {
+			r.m.remove(name)
+		}
+	}
+	if option != "" {
+		option += " " + sessionID(chosen)
+	}
+	r.do("session revoke p " + owner + " " + option)
+}
+
+func (r *policyRun) expireAndEvict() {
+	st := r.nodes[0].store
+	expired, _ := st.Expired(nil, r.now, modelKeys*2)
+	r.apply(raftfsm.TickEntry(r.now, expired...))
+	maps.DeleteFunc(r.m.otherDB, func(_ string, k *modelKey) bool { return k.expired(r.now) })
+	for name := range r.m.keys {
+		r.m.find(name)
+	}
+	evicted, _ := store.NewEvictor(st, r.rnd.Uint64()).Choose(r.now, 1, 1, 1)
+	for _, e := range r.apply(raftfsm.TickAndEvictionEntry(r.now, nil, evicted...)) {
+		delete([]map[string]*modelKey{r.m.keys, r.m.otherDB}[e.DB], e.Key)
+	}
+	r.apply(raftfsm.SessionsEntry(r.now))
+	r.m.maintain(false)
+}
+
+func (r *policyRun) step() {
+	m := &r.m
+	r.now += r.rnd.Int64N(40)
+	m.now, m.step = r.now, m.step+1
+	switch n := r.rnd.IntN(500); {
+	case n == 0:
+		r.do("flushdb")
+		clear(m.keys)
+	case n < 3:
+		r.do("swapdb 0 1")
+		r.apply(raftfsm.SessionsEntry(r.now))
+		m.forgetSessions()
+		m.keys, m.otherDB = m.otherDB, m.keys
+		m.maintain(true)
+	case n < 5:
+		r.do("session policy del p")
+		m.forgetSessions()
+		clear(m.ended)
+		r.setPolicy(true)
+	case n < 10:
+		r.setPolicy(false)
+	case n < 15:
+		r.restart(func() { r.writes(0) })
+	case n < 30:
+		r.expireAndEvict()
+	case n < 50:
+		r.revoke()
+	default:
+		r.writes(n % 4)
+	}
+}
+
+func (r *policyRun) compare() {
+	t, m := r.t, &r.m
+	// At time 0, the view also shows the expired keys that have not been removed.
+	r.nodes[0].store.View(0, 0, func(view *store.Reader) {
+		owners, sessions := map[string]bool{}, 0
+		for name, k := range m.keys {
+			if e := view.Peek([]byte(name)); e == nil || e.ExpireTime() != k.expireTime || string(e.Value().Bytes()) != `{"u":`+k.user+`}` {
+				t.Fatalf("step %d: %s differs from the model's %+v", m.step, name, k)
+			}
+			if k.owner != "" {
+				owners[k.owner], sessions = true, sessions+1
+			}
+		}
+		s := view.SessionStats()[0]
+		got := fmt.Sprint(view.Len(), s.Keys, s.Sessions, s.Owners, s.Tombstones)
+		if want := fmt.Sprint(len(m.keys), len(m.keys), sessions, len(owners), len(m.ended)); got != want {
+			t.Fatalf("step %d: the counts are %s, want %s", m.step, got, want)
+		}
+		var names []string
+		owner := r.owner()
+		view.EachSession(s.Policy, []byte(owner), func(s *session.Session, e *store.Entry) {
+			if names = append(names, e.Key()); s.Since != m.keys[e.Key()].since {
+				t.Fatalf("step %d: %s began at %d, want %d", m.step, e.Key(), s.Since, m.keys[e.Key()].since)
+			}
+		})
+		if want := m.sessions(owner); !slices.Equal(names, want) {
+			t.Fatalf("step %d: owner %s has %v, want %v", m.step, owner, names, want)
+		}
+	})
+}
+
+// Random commands, stopped scripts, SWAPDB, eviction, snapshots and policy changes have the same
+// effect as in a simple model, on every node (P6).
+func TestSessionPoliciesMatchModel(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	r := &policyRun{policyLog: newPolicyLog(t), rnd: rand.New(rand.NewPCG(seed, 0))}
+	r.m = policyModel{keys: map[string]*modelKey{}, otherDB: map[string]*modelKey{}, ended: map[[2]string]int64{}}
+	r.setPolicy(true)
+	for range 4000 {
+		r.step()
+		r.compare()
+	}
+}

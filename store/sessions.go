@@ -1,0 +1,298 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/dchest/siphash"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/store/ownerpath"
+	"github.com/holdfast/holdfast/store/session"
+)
+
+// PolicyRecord returns the shared record that creates or updates a session policy.
+func PolicyRecord(p *session.Policy) SharedChange {
+	return SharedChange{ID: SharedID{SharedPolicy, p.Name}, Contents: p.Encode()}
+}
+
+// PolicyDeletion returns the shared record that deletes a session policy.
+func PolicyDeletion(name string) SharedChange {
+	return SharedChange{ID: SharedID{SharedPolicy, name}, Deleted: true}
+}
+
+// policies returns a copy of list in which the policies affected by changes are reloaded from s.
+func (s *SharedRecords) policies(list session.Policies, changes []SharedChange, databases int) (session.Policies, error) {
+	for i := range changes {
+		id := changes[i].ID
+		if id.Kind != SharedPolicy {
+			continue
+		}
+		rec, known := s.byID[id]
+		if !known || rec.Deleted {
+			list = list.Without(id.Name)
+			continue
+		}
+		p, err := session.DecodePolicy(id.Name, rec.Contents)
+		if err != nil {
+			return nil, err
+		}
+		if p.DB >= databases {
+			return nil, errors.New("the session policy's database does not exist")
+		}
+		if list, err = list.With(p); err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
+}
+
+// sessionTables holds one table for each policy, in the order of System.Policies.
+type sessionTables []session.Table
+
+// find returns the table of the policy with the same scope as p, or nil.
+func (tables sessionTables) find(p *session.Policy) *session.Table {
+	for i := range tables {
+		if tables[i].Policy.SameScope(&p.Scope) {
+			return &tables[i]
+		}
+	}
+	return nil
+}
+
+// with returns the tables for a changed list of policies.
+func (tables sessionTables) with(list session.Policies) (next sessionTables) {
+	for _, p := range list {
+		var t session.Table
+		if old := tables.find(p); old != nil {
+			t = *old
+			if before := old.Policy.MaxAge; p.MaxAge != 0 && (before == 0 || p.MaxAge < before) {
+				t.Rescan()
+			}
+		}
+		t.Policy = p
+		next = append(next, t)
+	}
+	return next
+}
+
+func (tables sessionTables) size() (size int64) {
+	for i := range tables {
+		size += tables[i].Size()
+	}
+	return size
+}
+
+func (tables sessionTables) stats() (list []session.Stats) {
+	for i := range tables {
+		list = append(list, tables[i].Stats())
+	}
+	return list
+}
+
+// shared returns an immutable copy of the tables.
+func (tables sessionTables) shared() sessionTables {
+	for i := range tables {
+		tables[i].Share()
+	}
+	return slices.Clone(tables)
+}
+
+// valueOwner is the result of reading a value's owner.
+type valueOwner struct {
+	kind  ownerpath.Kind
+	owner session.Owner // set if kind is Owned
+	work  int64
+}
+
+// readOwner reads the owner of a value in the given scope. buf is scratch space and may be nil.
+func (s *seeds) readOwner(scope *session.Scope, v Value, buf []byte) (result valueOwner) {
+	if scope.Owner == nil {
+		return valueOwner{kind: ownerpath.Owned}
+	}
+	text := v.Bytes()
+	switch name, inHash := scope.Owner.Field(); {
+	case inHash && v.typ == TypeHash:
+		hash := collection.HashOf(v.Body().Borrow(), s.value)
+		field, _ := hash.Get(name)
+		text, result.work = field.Value, ChangeWork
+	case inHash || v.typ != TypeString:
+		return valueOwner{kind: ownerpath.Unreadable}
+	}
+	read := scope.Owner.Read(buf, text, maxOwnerWork)
+	return valueOwner{kind: read.Kind, owner: s.owner(read.Owner), work: result.work + read.Work}
+}
+
+// owner returns the keyed hash of an owner's name.
+func (s *seeds) owner(name []byte) (owner session.Owner) {
+	a, b := siphash.Hash128(s.key[0], s.key[1], name)
+	binary.BigEndian.PutUint64(owner[:], a)
+	binary.BigEndian.PutUint64(owner[8:], b)
+	return owner
+}
+
+// Classify reports whether the value of e would have an owner in the given scope.
+func (r *Reader) Classify(scope *session.Scope, e *Entry) ownerpath.Kind {
+	v := r.store.seeds.readOwner(scope, e.borrow(), nil)
+	r.Spend(v.work)
+	return v.kind
+}
+
+// Classify is like Reader.Classify.
+func (f *Frozen) Classify(scope *session.Scope, rec *Record) ownerpath.Kind {
+	return f.seeds.readOwner(scope, rec.Value, nil).kind
+}
+
+// SessionStats returns the statistics of all policies, sorted by name.
+func (r *Reader) SessionStats() []session.Stats { return r.store.sessions.stats() }
+
+// SessionState returns the state of p, which must be one of System.Policies.
+func (r *Reader) SessionState(p *session.Policy) session.State { return r.store.sessions.find(p).State }
+
+// EachSession calls fn for an owner's oldest live sessions, up to session.MaxBatch of them. p must
+// be one of System.Policies. The result is incomplete while p is indexing.
+func (r *Reader) EachSession(p *session.Policy, owner []byte, fn func(s *session.Session, e *Entry)) {
+	defer r.Select(r.db)
+	r.Select(p.DB)
+	t := r.store.sessions.find(p)
+	list := t.Oldest(r.store.seeds.owner(owner), session.MaxBatch)
+	r.Spend(sessionLookupWork + sessionRecordWork*int64(len(list)))
+	for i := range list {
+		if e := r.live(r.store.entryOf(t, &list[i])); e != nil {
+			fn(&list[i], e)
+		}
+	}
+}
+
+// RevokeSessions ends the oldest sessions that r selects, up to session.MaxBatch of them, and
+// deletes their keys. It returns how many it ended and how many remain to be ended. r must name one
+// of System.Policies. The result is incomplete while that policy is indexing.
+func (tx *Tx) RevokeSessions(r *session.Revocation) (ended, remaining int) {
+	x := &tx.sessions
+	x.settle()
+	defer x.reset()
+	t, owner := tx.store.sessions.find(tx.store.sys.Policies.Find(r.Policy)), tx.store.seeds.owner(r.Owner)
+	if r.Only != nil {
+		list := x.dropExpired(t, t.WithID(owner, *r.Only))
+		x.endAll(t, list, session.Revoked)
+		return len(list), 0
+	}
+	list := slices.DeleteFunc(t.Oldest(owner, session.MaxBatch+1), func(s session.Session) bool { return !r.Selects(s.ID) })
+	list = x.dropExpired(t, list[:min(len(list), session.MaxBatch)])
+	x.endAll(t, list, session.Revoked)
+	if remaining = t.Count(owner); r.Except != nil {
+		remaining -= len(t.WithID(owner, *r.Except))
+	}
+	return len(list), remaining
+}
+
+// EnforcePolicies applies the session policies to the keys that the current command has changed,
+// which may remove keys or shorten their TTLs. If Left is negative afterward, the command must be
+// undone. Without this call, the policies are applied when the command ends, with no work limit.
+func (tx *Tx) EnforcePolicies() {
+	if len(tx.sessions.pending) > 0 {
+		tx.sessions.enforce(true)
+	}
+}
+
+// BackdateSessions sets the start time (ms) of any sessions that the current command's writes so far
+// will begin. A time in the future has no effect.
+func (tx *Tx) BackdateSessions(since int64) {
+	if len(tx.sessions.pending) > 0 {
+		tx.sessions.since = min(since, tx.now)
+	}
+}
+
+const (
+	// maintenanceWork is the budget of each of the two tasks of MaintainSessions.
+	maintenanceWork = 2 << 20
+	// tombstoneSlack is how long (ms) expired tombstones accumulate before they are due for removal.
+	tombstoneSlack = 1000
+)
+
+// MaintainSessions spends a few milliseconds on removing expired tombstones and on applying new or
+// changed policies to existing keys.
+func (tx *Tx) MaintainSessions() {
+	x, tables := &tx.sessions, tx.store.sessions
+	x.settle()
+	defer x.reset()
+	for i, until := 0, tx.work+maintenanceWork; i < len(tables); i++ {
+		for t := &tables[i]; tx.work < until && t.HasExpiredTombstone(tx.now); {
+			t.DropOldestTombstone(x.edit(1))
+		}
+	}
+	for i, until := 0, tx.work+maintenanceWork; i < len(tables); i++ {
+		x.scan(&tables[i], until)
+	}
+}
+
+// SessionMaintenanceDue reports whether Tx.MaintainSessions should run at the given time (ms). It
+// takes the shared lock.
+func (s *Store) SessionMaintenanceDue(now int64) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for i := range s.sessions {
+		if t := &s.sessions[i]; t.State != session.Ready || t.HasExpiredTombstone(now-tombstoneSlack) {
+			return true
+		}
+	}
+	return false
+}
+
+// SessionView is the state of the session policies in a frozen view. It is immutable, and remains
+// valid after the view is released.
+type SessionView struct {
+	tables sessionTables
+	seeds  seeds
+}
+
+// Sessions returns the state of the session policies as of the freeze.
+func (f *Frozen) Sessions() SessionView { return SessionView{f.sessions, f.seeds} }
+
+// Tables returns one table for each policy, in the order of System.Policies. The caller must not
+// modify them.
+func (v SessionView) Tables() []session.Table { return v.tables }
+
+// Owner returns the form in which tables store an owner's name.
+func (v SessionView) Owner(name []byte) session.Owner { return v.seeds.owner(name) }
+
+// Session returns the session that rec holds under policy p, which must apply to the key. Neither
+// has to be part of the view. If the view does not contain the session, its Since is 0.
+func (v SessionView) Session(p *session.Policy, rec *Record) (s session.Session, ok bool) {
+	name, read := aliasBytes(rec.Key), v.seeds.readOwner(&p.Scope, rec.Value, nil)
+	key := session.Key{ID: session.IDOf(name), Hash: v.seeds.hash(name)}
+	if t := v.tables.find(p); t != nil && read.kind != ownerpath.Anonymous {
+		if s, ok = t.Session(key); ok && (read.kind == ownerpath.Unreadable || read.owner == s.Owner) {
+			return s, true
+		}
+	}
+	return session.Session{Key: key, Owner: read.owner}, read.kind == ownerpath.Owned
+}
+
+// LoadSessionTables decodes the table of each policy; see session.Table.Decode. It must be called
+// after LoadShared.
+func (s *Store) LoadSessionTables(take func(n int) ([]byte, error)) error {
+	for i := range s.sessions {
+		if err := s.sessions[i].Decode(take); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// LoadTombstones copies the tombstones and totals from a view into a store that is being loaded and
+// has no sessions yet. The policies will index any keys that are not passed to LoadSession.
+func (s *Store) LoadTombstones(from SessionView) {
+	s.sessions = from.tables.with(s.sys.Policies)
+	for i := range s.sessions {
+		s.sessions[i].Reindex()
+	}
+}
+
+// LoadSession adds the session of a key that was passed to LoadRecord. p must be one of
+// System.Policies.
+func (s *Store) LoadSession(p *session.Policy, of *session.Session) {
+	s.sessions.find(p).Begin(&s.tx.undo.edits, of)
+	s.tx.undo.edits.Reset()
+}
