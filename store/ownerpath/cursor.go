@@ -2,7 +2,7 @@ package ownerpath
 
 import "bytes"
 
-// Costs in nominal nanoseconds. A scanned byte costs 1, and a byte skipped by its length is free.
+// Costs in nominal nanoseconds. A scanned byte costs at least 1; a byte skipped by length is free.
 const (
 	readWork  = 64 // one call of Read
 	tokenWork = 16 // one token
@@ -155,26 +155,38 @@ func (c *cursor) bigEndian(size int) (n uint64) {
 // decimal consumes an unsigned number and the delimiter after it.
 func (c *cursor) decimal(delimiter byte) (n uint64) {
 	const maxDigits = 10
-	from := c.pos
-	for c.peek()-'0' < 10 && c.pos-from < maxDigits {
-		n = 10*n + uint64(c.next()-'0')
+	for i, b := range c.data[c.pos:] {
+		if b == delimiter && i > 0 {
+			c.pos += i + 1
+			c.spend(markWork + i)
+			return n
+		}
+		if b-'0' > 9 || i == maxDigits {
+			break
+		}
+		n = 10*n + uint64(b-'0')
 	}
-	c.spend(c.pos - from)
-	if c.pos == from || !c.accept(delimiter) {
-		c.fail()
-	}
+	c.fail()
 	return n
+}
+
+// window returns the unread bytes, up to the first one that exceeds the limit at the given cost
+// per byte. A scan of the window can therefore be charged afterward.
+func (c *cursor) window(cost int64) []byte {
+	rest := c.data[c.pos:]
+	if c.failed {
+		return nil
+	}
+	if n := (c.limit - c.work) / cost; n < int64(len(rest)) {
+		return rest[:n+1]
+	}
+	return rest
 }
 
 // until consumes the bytes up to and including the delimiter, and returns those before it.
 func (c *cursor) until(kind tokenKind, delimiter byte) token {
-	if !c.spend(markWork) {
-		return token{}
-	}
-	window := c.data[c.pos:]
-	if budget := c.limit - c.work; budget < int64(len(window)) {
-		window = window[:budget+1]
-	}
+	c.spend(markWork)
+	window := c.window(1)
 	n := bytes.IndexByte(window, delimiter)
 	if n < 0 {
 		c.spend(len(window))
@@ -202,7 +214,7 @@ func (c *cursor) matches(key token, s *step) bool {
 func (c *cursor) matchesEscaped(key token, s *step) bool {
 	const longestEscape = len(`\u0000`)
 	var scratch [256]byte
-	return key.to-key.from <= longestEscape*len(s.name) && c.spend(tokenWork) &&
+	return key.to-key.from <= longestEscape*len(s.name) && c.spend(2*tokenWork) &&
 		string(c.unescape(scratch[:0], key)) == s.name
 }
 

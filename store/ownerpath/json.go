@@ -2,6 +2,8 @@ package ownerpath
 
 import (
 	"bytes"
+	"encoding/binary"
+	"math/bits"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -54,7 +56,7 @@ func (r jsonReader) seek(container token, s *step) bool {
 }
 
 func (r jsonReader) space() {
-	for jsonClass[r.peek()] == jsonSpace && r.spend(2) {
+	for jsonClass[r.peek()] == jsonSpace && r.spend(3) {
 		r.pos++
 	}
 }
@@ -75,11 +77,7 @@ func (r jsonReader) token() token {
 	r.space()
 	switch {
 	case r.accept('"'):
-		t := r.quoted()
-		if bytes.IndexByte(r.bytes(t), '\\') >= 0 {
-			t.kind = jsonText
-		}
-		return t
+		return r.quoted()
 	case r.accept('{'):
 		return token{kind: mapping}
 	case r.accept('['):
@@ -90,7 +88,7 @@ func (r jsonReader) token() token {
 
 func (r jsonReader) literal() token {
 	from := r.pos
-	for jsonClass[r.peek()] == 0 && r.spend(3) {
+	for jsonClass[r.peek()] == 0 && r.spend(markWork) {
 		r.pos++
 	}
 	word := r.data[from:r.pos]
@@ -111,20 +109,40 @@ func (r jsonReader) literal() token {
 	return token{kind: opaque}
 }
 
-// quoted reads the rest of a string. It ends at a quote after an even number of backslashes.
+// jsonByteWork is the cost of a byte in a string or in a skipped container.
+const jsonByteWork = 2
+
+// quoted reads the rest of a string.
 func (r jsonReader) quoted() token {
-	from := r.pos
-	for !r.failed {
-		part := r.until(text, '"')
-		end := part.to
-		for end > part.from && r.data[end-1] == '\\' {
-			end--
-		}
-		if (part.to-end)%2 == 0 && !r.failed {
-			return token{kind: text, from: from, to: part.to}
+	end, kind := jsonStringEnd(r.window(jsonByteWork), 0)
+	r.spend(jsonByteWork * end)
+	t := r.take(kind, uint64(end))
+	r.expect('"')
+	return t
+}
+
+// jsonStringEnd returns the index of the quote that ends the string at b[i:], or len(b).
+func jsonStringEnd(b []byte, i int) (end int, kind tokenKind) {
+	for kind = text; i < len(b); {
+		switch {
+		case b[i] == '"':
+			return i, kind
+		case b[i] == '\\':
+			kind = jsonText
+			i += 2
+		case i+8 <= len(b):
+			// Advance to the next quote or backslash. XOR turns it into a zero byte, and the lowest
+			// zero byte is the first whose high bit is turned on by subtracting one.
+			const ones = 0x0101010101010101
+			word := binary.LittleEndian.Uint64(b[i:])
+			quotes, backslashes := word^(ones*'"'), word^(ones*'\\')
+			found := (quotes-ones)&^quotes | (backslashes-ones)&^backslashes
+			i += bits.TrailingZeros64(found&(ones<<7)) / 8
+		default:
+			i++
 		}
 	}
-	return token{}
+	return len(b), invalid
 }
 
 // skip consumes one value. Inside a container, only strings and brackets matter.
@@ -132,16 +150,22 @@ func (r jsonReader) skip() {
 	if t := r.token(); t.kind != mapping && t.kind != sequence {
 		return
 	}
-	for depth := 1; depth > 0 && r.spend(3); {
-		switch r.next() {
+	window, i, depth := r.window(jsonByteWork), 0, 1
+	for ; i < len(window) && depth > 0; i++ {
+		switch window[i] {
 		case '"':
-			r.quoted()
+			i, _ = jsonStringEnd(window, i+1)
 		case '{', '[':
 			depth++
 		case '}', ']':
 			depth--
 		}
 	}
+	if !r.spend(jsonByteWork*i) || depth > 0 {
+		r.fail()
+		return
+	}
+	r.pos += i
 }
 
 var jsonEscapes = [256]byte{
@@ -155,7 +179,7 @@ func appendJSONString(c *cursor, buf, raw []byte) []byte {
 		case raw[i] != '\\':
 			buf = append(buf, raw[i])
 			i++
-		case !c.spend(markWork):
+		case !c.spend(tokenWork):
 			return nil
 		case i+1 < len(raw) && jsonEscapes[raw[i+1]] != 0:
 			buf = append(buf, jsonEscapes[raw[i+1]])

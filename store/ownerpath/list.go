@@ -10,7 +10,7 @@ type listSpace [256]uint32
 func (l *list) push(c *cursor, v uint32) {
 	n := len(l.items)
 	if n == cap(l.items) {
-		if !c.spend(2 * n * 4) {
+		if c.failed || !c.spend(2*n*4) {
 			return
 		}
 		grown := make([]uint32, n, 2*n)

@@ -148,11 +148,12 @@ func (r phpReader) token() token {
 // quoted reads length:"bytes" and the delimiter.
 func (r phpReader) quoted(kind tokenKind, delimiter byte) token {
 	n := r.decimal(':')
-	r.expect('"')
-	t := r.take(kind, n)
-	r.expect('"')
-	r.expect(delimiter)
-	return t
+	rest, from := r.data[r.pos:], r.pos+1
+	if n+3 > uint64(len(rest)) || rest[0] != '"' || rest[n+1] != '"' || rest[n+2] != delimiter {
+		return r.fail()
+	}
+	r.pos += int(n) + 3
+	return token{kind: kind, from: from, to: from + int(n)}
 }
 
 // size reads a number and the opening brace after it.
