@@ -32,6 +32,7 @@ find_missing() {
 	/usr/bin/python3 -c 'import flask_session' 2>/dev/null || need+=(python3-flask-session)
 	/usr/bin/python3 -c 'import cachelib, beaker, dogpile.cache' 2>/dev/null ||
 		need+=(python3-cachelib python3-beaker python3-dogpile.cache)
+	/usr/bin/python3 -c 'import msgpack' 2>/dev/null || need+=(python3-msgpack)
 	lacks php && need+=(php-cli)
 	php -r 'exit(extension_loaded("redis") ? 0 : 1);' 2>/dev/null || need+=(php-redis)
 	[ -e /usr/share/php/Predis/autoload.php ] || need+=(php-predis)

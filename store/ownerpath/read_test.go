@@ -1,0 +1,131 @@
+package ownerpath_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/store/ownerpath"
+)
+
+const (
+	typicalLimit = 100 << 20
+	anonymous    = "anonymous"
+	unreadable   = "unreadable"
+)
+
+// outcome returns anonymous, unreadable, or "=" and the owner.
+func outcome(r ownerpath.Result) string {
+	return [...]string{anonymous, "=", unreadable}[r.Kind] + string(r.Owner)
+}
+
+func read(tb testing.TB, path, value string) string {
+	tb.Helper()
+	return outcome(mustParse(tb, path).Read(nil, []byte(value), typicalLimit))
+}
+
+var examples = []struct{ path, value, want string }{
+	{"field", "ann", "=ann"},
+	{"field", "", anonymous},
+	{"field", strings.Repeat("x", 257), unreadable},
+	{"field/@json/u", `{"u":1}`, "=1"},
+
+	{"@json", `42`, "=42"},
+	{"@json/u", ``, anonymous},
+	{"@json/u", `{"u":1,"u":2}`, "=1"},
+	{"@json/u", `{"a":NaN,"b":-Infinity,"\u0075":"\ud83d\uDE00\ud800"}`, "=😀\xed\xa0\x80"},
+	{"@json/u", `{"u":123456789012345678901234567890}`, "=123456789012345678901234567890"},
+	{"@json/u", `{"u":4`, unreadable},
+	{"@json/u", `{"u":1.0}`, unreadable},
+	{"@json/u", `{"u":{}}`, unreadable},
+	{"@json/u", `{"u":"\x"}`, unreadable},
+	{"@json/u", `{"a":1`, unreadable},
+	{"@json/u", `lock-token`, unreadable},
+	{"@json/p/u", `{"p":null}`, anonymous},
+	{"@json/p/u", `{"p":[]}`, anonymous},
+	{"@json/p/u", `{"p":false}`, anonymous},
+	{"@json/01", `[1,2]`, anonymous},
+	{"@json/d/@json/u", `{"d":"{\"u\":\"a\\nb\"}"}`, "=a\nb"},
+	{"@json/d/@php/u", `{"d":"a:1:{s:1:\"u\";i:5;}"}`, "=5"},
+	{"@json/d/@json/u", `{"d":""}`, anonymous},
+
+	{"@php/@php/u", `a:1:{s:1:"u";i:5;}`, anonymous},
+	{"@php/@php/u", `s:6:"cached";`, unreadable},
+	{"@php/@php/u", `17`, unreadable},
+	{"@php/u", "a:1:{s:4:\"\x00*\x00u\";i:5;}", anonymous},
+	{"@php/u", "O:1:\"A\":1:{s:4:\"\x00A\x00u\";i:5;}", "=5"},
+	{"@php/0", `C:1:"A":14:{a:1:{i:0;i:5;}}`, "=5"},
+	{"@php/3", `a:4:{i:0;C:1:"A":4:{i:1;}i:1;i:5;i:2;i:666;i:3;R:4;}`, unreadable},
+	{"@php/0", `a:1:{i:0;r:2;}`, unreadable},
+	{"@php", `s:18446744073709551617:"a";`, unreadable},
+	{"@phpsession/u", `a|s:8:";u|i:66;";b|i:5;u|R:2;`, "=5"},
+	{"@phpsession/u", `host|1234`, unreadable},
+	{"@phpsession", `u|i:5;`, unreadable},
+
+	{"@pickle/u", "(dp1\nS'u'\np2\nL5L\ns.", "=5"},
+	{"@pickle/u", "(dVu\nV\\u20ac\ns.", unreadable},
+	{"@pickle/u", "\x80\x02}q\x01U\x01uq\x02h\x02s.", "=u"},
+	{"@pickle/u", "\x80\x02}U\x01uK\x05s", unreadable},
+	{"@pickle/u", "\x80\x02K\x05.", anonymous},
+	{"@pickle", "Nr\xff\xff\xff\xff.", unreadable},
+	{"@pickle", "\x8d\xff\xff\xff\xff\xff\xff\xff\xff.", unreadable},
+	{"@pickle", "(.", unreadable},
+	{"@pickle", "t.", unreadable},
+
+	{"@msgpack/u/1", "\xdf\x00\x00\x00\x01\xc4\x01u\xdd\x00\x00\x00\x02\xc0\xff", "=-1"},
+	{"@msgpack/u", "\x80", anonymous},
+	{"@msgpack/u", "\xdf\xff\xff\xff\xff", unreadable},
+	{"@msgpack/u", `{"u":1}`, unreadable},
+
+	{"@marshal/u", "\x04\bo:\x06A\x06:\a@ui\x0a", "=5"},
+	{"@marshal/~2u", "\x04\bo:\x06A\x06:\a@ui\x0a", "=5"},
+	{"@marshal/u", "\x04\b{\x06:\a@ui\x0a", anonymous},
+	{"@marshal/0/0/1", "\x04\b[\a@\x00i\x0a", "=5"},
+	{"@marshal/0", "\x04\bU:\x06A[\x06i\x0a", unreadable},
+	{"@marshal/0", "\x04\b[\x06@\x06", unreadable},
+	{"@marshal", "\x04\b\"\xfa", unreadable},
+	{"@marshal", "\x04\x09i\x0a", unreadable},
+}
+
+func TestReadClassifiesValues(t *testing.T) {
+	for _, e := range examples {
+		if got := read(t, e.path, e.value); got != e.want {
+			t.Errorf("%s in %q: got %q, want %q", e.path, e.value, got, e.want)
+		}
+	}
+}
+
+// Read leaves the value alone, and its result depends neither on the buffer nor on a limit that is
+// high enough. Any lower limit is reported as exceeded.
+func FuzzRead(f *testing.F) {
+	for _, e := range examples {
+		f.Add(e.path, e.value, uint16(100))
+	}
+	for _, l := range libraries {
+		f.Add(l.path, string(librarySession(f, l.name)), uint16(500))
+	}
+	f.Fuzz(func(t *testing.T, path, text string, limit uint16) {
+		p, err := ownerpath.Parse(path)
+		if err != nil {
+			return
+		}
+		value := []byte(text)
+		first := p.Read(nil, value, typicalLimit)
+		want := outcome(first)
+		if n := len(first.Owner); n > ownerpath.MaxOwner || (n > 0) != (first.Kind == ownerpath.Owned) {
+			t.Fatalf("invalid result %+v", first)
+		}
+		if clear(first.Owner); string(value) != text {
+			t.Fatal("the value was modified, or the owner aliases it")
+		}
+		if first.Work > typicalLimit {
+			return
+		}
+		if got := p.Read([]byte("old"), value, first.Work); outcome(got) != want || got.Work != first.Work {
+			t.Fatalf("second read: got %q for %d, want %q for %d", outcome(got), got.Work, want, first.Work)
+		}
+		low := int64(limit) % first.Work
+		if got := p.Read(nil, value, low); got.Kind != ownerpath.Unreadable || got.Work <= low || got.Work > 2*low+maxOvershoot+2*int64(len(value)) {
+			t.Fatalf("limit %d: got %+v", low, got)
+		}
+	})
+}

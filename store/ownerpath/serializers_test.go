@@ -1,0 +1,73 @@
+package ownerpath_test
+
+import (
+	"encoding/hex"
+	"flag"
+	"math/rand/v2"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+var (
+	seedFlag   = flag.Int("seed", 0, "seed of the generators; 0 picks a random one")
+	valuesFlag = flag.Int("values", 300, "number of values from each generator")
+)
+
+// Each generator serializes random structures and walks them in its own language. A line of its
+// output is a value followed by pairs of a path and the expected outcome, all in hexadecimal.
+func TestAgreesWithSerializers(t *testing.T) {
+	seed := *seedFlag
+	if seed == 0 {
+		seed = 1 + rand.IntN(1<<30)
+	}
+	t.Logf("-seed %d", seed)
+	for _, g := range []struct{ format, probe, command string }{
+		{"json", "node -v", "node generate.js"},
+		{"php", "php -v", "php -d display_errors=stderr generate.php"},
+		{"phpsession", "php -v", "php -d display_errors=stderr generate.php"},
+		{"pickle", "/usr/bin/python3 -V", "/usr/bin/python3 generate.py"},
+		{"msgpack", "/usr/bin/python3 -c __import__('msgpack')", "/usr/bin/python3 generate.py"},
+		{"marshal", "ruby -v", "ruby generate.rb"},
+	} {
+		t.Run(g.format, func(t *testing.T) {
+			if command(t, g.probe).Run() != nil {
+				t.Skipf("%q failed; deploy/test-deps.sh installs the serializer", g.probe)
+			}
+			out, err := command(t, g.command, strconv.Itoa(seed), strconv.Itoa(*valuesFlag), g.format).Output()
+			if n := strings.Count(string(out), "\n"); err != nil || n != *valuesFlag {
+				t.Fatalf("the generator wrote %d values, want %d: %v", n, *valuesFlag, err)
+			}
+			for line := range strings.Lines(string(out)) {
+				fields := hexFields(t, line)
+				for i := 1; i < len(fields); i += 2 {
+					if got := read(t, fields[i], fields[0]); got != fields[i+1] {
+						t.Fatalf("%q in %.2000q: got %q, want %q", fields[i], fields[0], got, fields[i+1])
+					}
+				}
+			}
+		})
+	}
+}
+
+func command(t *testing.T, line string, args ...string) *exec.Cmd {
+	t.Helper()
+	words := append(strings.Fields(line), args...)
+	cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)
+	cmd.Dir, cmd.Stderr = "testdata", t.Output()
+	return cmd
+}
+
+func hexFields(tb testing.TB, line string) []string {
+	tb.Helper()
+	fields := strings.Fields(line)
+	for i, field := range fields {
+		b, err := hex.DecodeString(field)
+		if err != nil {
+			tb.Fatal(err)
+		}
+		fields[i] = string(b)
+	}
+	return fields
+}
