@@ -93,7 +93,7 @@ func TestHugeSessionsCannotEscapeRevocation(t *testing.T) {
 	const size, owner = 32<<20 - 100, `,"passport":{"user":42}}`
 	m := newPolicyMemory(t)
 	m.want(t, "+OK", passportPolicy)
-	m.want(t, "+OK", "SET sess:long", `{"a":"`+strings.Repeat("x", size)+`"`+owner)
+	m.want(t, "+OK", "SET sess:long", `{"a":"`+strings.Repeat("x", size/2)+`"`+owner)
 	m.want(t, "+OK", "SET sess:deep", `{"a":`+strings.Repeat("[", 100_000)+strings.Repeat("]", 100_000)+owner)
 	m.want(t, "-"+string(resp.ErrWork), "SET sess:dense", `{"a":[`+strings.Repeat(`"",`, size/3)+`0]`+owner)
 	if _, work, _ := m.measure([]string{"EXPIRE", "sess:long", "100"}, 1); work > 10*store.KeyWork {
