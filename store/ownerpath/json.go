@@ -123,22 +123,23 @@ func (r jsonReader) quoted() token {
 
 // jsonStringEnd returns the index of the quote that ends the string at b[i:], or len(b).
 func jsonStringEnd(b []byte, i int) (end int, kind tokenKind) {
-	for kind = text; i < len(b); {
-		switch {
-		case b[i] == '"':
-			return i, kind
-		case b[i] == '\\':
-			kind = jsonText
-			i += 2
-		case i+8 <= len(b):
-			// Advance to the next quote or backslash. XOR turns it into a zero byte, and the lowest
-			// zero byte is the first whose high bit is turned on by subtracting one.
+	for kind = text; i < len(b); i++ {
+		// Advance to the next quote or backslash. XOR turns it into a zero byte, and the lowest
+		// zero byte is the first whose high bit is turned on by subtracting one.
+		for ; i+8 < len(b) && b[i] != '"' && b[i] != '\\'; i += 8 {
 			const ones = 0x0101010101010101
-			word := binary.LittleEndian.Uint64(b[i:])
+			word := binary.LittleEndian.Uint64(b[i : i+8])
 			quotes, backslashes := word^(ones*'"'), word^(ones*'\\')
-			found := (quotes-ones)&^quotes | (backslashes-ones)&^backslashes
-			i += bits.TrailingZeros64(found&(ones<<7)) / 8
-		default:
+			if found := ((quotes-ones)&^quotes | (backslashes-ones)&^backslashes) & (ones << 7); found != 0 {
+				i += bits.TrailingZeros64(found) / 8
+				break
+			}
+		}
+		switch b[i] {
+		case '"':
+			return i, kind
+		case '\\':
+			kind = jsonText
 			i++
 		}
 	}
