@@ -92,8 +92,8 @@ func encodeUnits(h entryHeader, units []unit) []byte {
 			dst = appendSettings(append(dst, byte(unitSettings)), u.settings)
 		case unitEviction:
 			dst = appendEviction(dst, u.evicted)
-		case unitLevel:
-			dst = append(dst, byte(unitLevel))
+		case unitLevel, unitSessions:
+			dst = append(dst, byte(u.kind))
 		case unitWait:
 			dst = appendCall(appendWait(dst, unitWait, u.wait), &u.cmd, &h)
 		case unitEndWaits:

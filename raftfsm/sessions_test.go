@@ -54,7 +54,9 @@ func (l *policyLog) apply(data []byte) []store.Event {
 	return l.nodes[0].sink.updates[0].Events
 }
 
-func (l *policyLog) submit(requests ...command.Request) { l.apply(raftfsm.Entry(l.now, 1, requests...)) }
+func (l *policyLog) submit(requests ...command.Request) {
+	l.apply(raftfsm.Entry(l.now, 1, requests...))
+}
 
 func (l *policyLog) submitArgs(args [][]byte) {
 	l.submit(command.Request{Call: command.Call{Spec: l.table.ByName(strings.ToLower(string(args[0]))), Args: args}})

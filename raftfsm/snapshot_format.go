@@ -158,10 +158,7 @@ func writeSnapshot(w io.Writer, h snapshotHeader, f *store.Frozen) (int64, error
 	b.begin(blockSystem)
 	b.write(encodeSystem(f.System()))
 	writeShared(b, f.System().Shared)
-	b.begin(blockTables)
-	for _, t := range f.Sessions().Tables() {
-		t.Encode(b.write)
-	}
+	writeTables(b, f.Sessions().Tables())
 	writeScripts(b, f.System().Scripts)
 	writeWaiters(b, f.Waiters())
 	b.begin(blockDBMeta)

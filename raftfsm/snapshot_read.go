@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/ownership"
-	"github.com/holdfast/holdfast/store/session"
 )
 
 // blockReader reads a snapshot's blocks and returns only data with a valid checksum. No matter what
@@ -320,20 +319,6 @@ func (b *blockReader) readSharedRecord() (id store.SharedID, rec store.Shared, e
 	}
 	rec.Contents, err = b.readString(store.MaxSharedContents)
 	return id, rec, err
-}
-
-func (b *blockReader) readTables(visit func(take func(n int) ([]byte, error)) error) error {
-	ok, err := b.more(blockTables)
-	for ; ok && visit == nil; ok, err = b.more(blockTables) {
-		b.rest = nil
-	}
-	if ok {
-		err = visit(b.take)
-	}
-	if errors.Is(err, session.ErrMalformed) {
-		return fmt.Errorf("%w: %w", ErrBadSnapshot, err)
-	}
-	return err
 }
 
 func (b *blockReader) readScripts(visit func(list []store.Script) error) error {

@@ -29,9 +29,9 @@ func (s *Store) Compact() (more bool) {
 		return true
 	}
 	for range s.dbs {
-		s.compacting %= len(s.dbs)
-		keys := s.dbs[s.compacting].keys
-		s.compacting++
+		s.memory.compacting %= len(s.dbs)
+		keys := s.dbs[s.memory.compacting].keys
+		s.memory.compacting++
 		if keys.compact() {
 			return true
 		}

@@ -50,7 +50,8 @@ const (
 )
 
 // tableFor returns the table of the policy that applies to e, or nil.
-func (s *Store) tableFor(e entry) *session.Table {
+func (x *sessionRules) tableFor(e entry) *session.Table {
+	s := x.tx.store
 	for i := range s.sessions {
 		if t := &s.sessions[i]; s.dbs[t.Policy.DB].keys == e.keys && t.Policy.Matches(e.key()) {
 			return t
@@ -99,7 +100,7 @@ func (x *sessionRules) readOwner(t *session.Table, e entry) valueOwner {
 // accessed must be called before an existing entry is changed or handed to a command. It indexes
 // the entry ahead of the scan, so that a logout leaves a tombstone as soon as the policy exists.
 func (x *sessionRules) accessed(e entry) {
-	if t := x.tx.store.tableFor(e); t != nil && !indexed(t, e) && e.version != x.tx.op {
+	if t := x.tableFor(e); t != nil && !indexed(t, e) && e.version != x.tx.op {
 		x.adopt(t, e)
 	}
 }
@@ -133,7 +134,7 @@ func (x *sessionRules) end(t *session.Table, s *session.Session, cause session.C
 
 // ending ends the session of an entry that is about to expire or be evicted.
 func (x *sessionRules) ending(e entry, cause session.Cause) {
-	if t := x.tx.store.tableFor(e); t != nil {
+	if t := x.tableFor(e); t != nil {
 		if s, found := x.lookup(t, e); found {
 			x.end(t, &s, cause)
 		}
@@ -142,14 +143,14 @@ func (x *sessionRules) ending(e entry, cause session.Cause) {
 
 // fieldsExpired ends the session of a hash if the field with its owner has just expired.
 func (x *sessionRules) fieldsExpired(e entry) {
-	if t := x.tx.store.tableFor(e); t != nil && (!e.linked || x.readOwner(t, e).kind == ownerpath.Anonymous) {
+	if t := x.tableFor(e); t != nil && (!e.linked || x.readOwner(t, e).kind == ownerpath.Anonymous) {
 		x.ending(e, session.Expired)
 	}
 }
 
 // written records a change to e. added is the resulting change in the number of keys.
 func (x *sessionRules) written(e entry, added int64, ttlOnly bool) {
-	t := x.tx.store.tableFor(e)
+	t := x.tableFor(e)
 	if t == nil || ttlOnly && t.Policy.MaxAge == 0 {
 		return
 	}

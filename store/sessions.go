@@ -196,8 +196,8 @@ func (tx *Tx) EnforcePolicies() {
 	}
 }
 
-// BackdateSessions sets the start time (ms) of any sessions that the current command's writes so far
-// will begin. A time in the future has no effect.
+// BackdateSessions sets the start time (ms) of any sessions that the current command's writes so
+// far will begin. A time in the future has no effect.
 func (tx *Tx) BackdateSessions(since int64) {
 	if len(tx.sessions.pending) > 0 {
 		tx.sessions.since = min(since, tx.now)
@@ -207,7 +207,7 @@ func (tx *Tx) BackdateSessions(since int64) {
 const (
 	// maintenanceWork is the budget of each of the two tasks of MaintainSessions.
 	maintenanceWork = 2 << 20
-	// tombstoneSlack is how long (ms) expired tombstones accumulate before they are due for removal.
+	// tombstoneSlack is how long (ms) expired tombstones accumulate before they are removed.
 	tombstoneSlack = 1000
 )
 

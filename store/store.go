@@ -29,9 +29,8 @@ type Store struct {
 
 	// Guarded by mu.
 	content
-	retired    []*keyspace // dropped keyspaces whose memory has not been released yet
-	compacting int         // database that Compact visits next
-	tx         Tx          // reused by every Update
+	retired []*keyspace // dropped keyspaces whose memory has not been released yet
+	tx      Tx          // reused by every Update
 
 	published published
 	journals  []Journal // guarded by mu
@@ -59,7 +58,7 @@ type viewState struct {
 	pruned  [8]atomic.Pointer[prunedHash]
 }
 
-// memoryState holds the memory limits and the eviction state.
+// memoryState holds the memory limits and the state of eviction and compaction.
 type memoryState struct {
 	pressure     atomic.Int32 // holds a Pressure
 	heap         atomic.Int64 // see HeapUsed
@@ -67,6 +66,7 @@ type memoryState struct {
 	ceiling      atomic.Int64
 	aboveCeiling atomic.Bool
 	lfu          lfuParams
+	compacting   int // database that Compact visits next; guarded by Store.mu
 }
 
 // content is the state that Replace swaps out.

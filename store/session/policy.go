@@ -21,8 +21,8 @@ import (
 // Limits on policies.
 const (
 	MaxPolicies = 16
-	// MaxBatch is the number of sessions that one command lists or ends for an owner. It is also the
-	// highest value of MAXPEROWNER.
+	// MaxBatch is the number of sessions that one command lists or ends for an owner. It is also
+	// the highest value of MAXPEROWNER.
 	MaxBatch = 1000
 
 	maxName    = 64
