@@ -139,7 +139,7 @@ func (p program) restoreCommand() *cobra.Command {
 	common.AddFlagSet(o.flags("at"))
 	o.addIgnoreLater(offline)
 	offline.Lookup("ignore-later").Usage += " (--dir only)"
-	offline.BoolVar(&o.withSystem, "with-system", false, "also roll back users, settings, scripts and session policies (--dir only)")
+	offline.BoolVar(&o.withSystem, "with-system", false, "also roll back users, settings, scripts and policies (--dir only)")
 	online.BoolVar(&o.allowGap, "allow-gap", false,
 		"allow a gap between SOURCE and the cluster log;\nlogouts in the gap are undone (--server only)")
 	online.StringVar(&o.keyFile, "encryption-key-file", "", "decrypt the data directory with the key in `FILE`")
