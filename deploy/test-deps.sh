@@ -30,6 +30,7 @@ find_missing() {
 	/usr/bin/python3 -c 'import redis' 2>/dev/null || need+=(python3-redis)
 	/usr/bin/python3 -c 'import django_redis' 2>/dev/null || need+=(python3-django-redis)
 	/usr/bin/python3 -c 'import flask_session' 2>/dev/null || need+=(python3-flask-session)
+	/usr/bin/python3 -c 'import flask_login' 2>/dev/null || need+=(python3-flask-login)
 	/usr/bin/python3 -c 'import cachelib, beaker, dogpile.cache' 2>/dev/null ||
 		need+=(python3-cachelib python3-beaker python3-dogpile.cache)
 	/usr/bin/python3 -c 'import msgpack' 2>/dev/null || need+=(python3-msgpack)
@@ -38,9 +39,11 @@ find_missing() {
 	[ -e /usr/share/php/Predis/autoload.php ] || need+=(php-predis)
 	[ -e /usr/share/php/Illuminate/Foundation/Application.php ] || need+=(php-laravel-framework) # and Symfony's sessions
 	[ -e /usr/share/php/Symfony/Component/Lock/autoload.php ] || need+=(php-symfony-lock)
+	[ -e /usr/share/php/Symfony/Component/Security/Http/autoload.php ] || need+=(php-symfony-security-http)
 	lacks ruby && need+=(ruby)
 	ruby -e 'require "redis"' 2>/dev/null || need+=(ruby-redis)
 	ruby -e 'require "redis-rack"' 2>/dev/null || need+=(ruby-redis-rack)
+	ruby -e 'require "warden"' 2>/dev/null || need+=(ruby-warden)
 	ruby -e 'require "action_dispatch"' 2>/dev/null || need+=(ruby-actionpack)
 	ruby -e 'require "rack/attack"' 2>/dev/null || need+=(ruby-rack-attack)
 	ruby -e 'require "sidekiq"' 2>/dev/null || need+=(ruby-sidekiq)

@@ -27,21 +27,7 @@ func TestGettingStarted(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return
 	}
-	checkout := t.TempDir()
-	for _, name := range []string{"Makefile", "deploy/local.sh"} {
-		harness.WriteExecutable(t, filepath.Join(checkout, name), []byte(harness.ReadRepoFile(t, name)))
-	}
-	run := func(commands string) (string, error) {
-		cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", commands)
-		cmd.Dir = checkout
-		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "GO=true"} // skip the build
-		out, err := cmd.CombinedOutput()
-		return string(out), err
-	}
-	if out, err := run("install -D '" + testkit.Binary(t) + "' bin/holdfast"); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-
+	run := newCheckout(t)
 	steps := tutorialStep.FindAllStringSubmatch(harness.ReadRepoFile(t, "docs/getting-started.md"), -1)
 	if len(steps) < 8 {
 		t.Fatalf("found only %d steps in the tutorial", len(steps))
@@ -57,6 +43,55 @@ func TestGettingStarted(t *testing.T) {
 			return testkit.Check(err == nil && containsLines(out, want), "error %v, output:\n%s\nwant:\n%s", err, out, want)
 		})
 	}
+}
+
+// The README's demo of session policies prints exactly what the README shows, and can be repeated.
+func TestSessionPolicyDemo(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	section := harness.Between(t, harness.ReadRepoFile(t, "README.md"), "\n## Log out everywhere\n", "\n## ")
+	step := tutorialStep.FindStringSubmatch(section)
+	install, demo, _ := strings.Cut(step[1], "\n")
+	// npm may need internet access, which the sandbox lacks.
+	testkit.InstallNode(t, harness.RepoPath(strings.TrimPrefix(install, "npm ci --prefix ")))
+	if !harness.Sandbox(t) {
+		return
+	}
+	run := newCheckout(t)
+	defer run("make down")
+	// The demo does not retry, so a busy machine must not cause an election.
+	up := "HOLDFAST_ELECTION_TIMEOUT=" + harness.StableTimeout.String() + " make up"
+	if out, err := run("ln -s '" + harness.RepoPath("integration") + "' .; " + up); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	for range 2 {
+		if out, err := run("timeout 120 " + demo); err != nil || out != step[2] {
+			t.Fatalf("error %v, output:\n%s\nwant:\n%s", err, out, step[2])
+		}
+	}
+}
+
+// newCheckout creates a directory in which "make up" works, and returns a function that runs shell
+// commands there.
+func newCheckout(t *testing.T) func(commands string) (string, error) {
+	t.Helper()
+	checkout := t.TempDir()
+	for _, name := range []string{"Makefile", "deploy/local.sh"} {
+		harness.WriteExecutable(t, filepath.Join(checkout, name), []byte(harness.ReadRepoFile(t, name)))
+	}
+	run := func(commands string) (string, error) {
+		cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", commands)
+		cmd.Dir = checkout
+		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "GO=true"} // skip the build
+		out, err := cmd.CombinedOutput()
+		return string(out), err
+	}
+	if out, err := run("install -D '" + testkit.Binary(t) + "' bin/holdfast"); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return run
 }
 
 // containsLines reports whether every line of want occurs in out, ignoring the variable parts.

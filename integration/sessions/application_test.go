@@ -24,6 +24,7 @@ import (
 //	POST /login?user=NAME   creates a session
 //	GET  /                  reads the session
 //	POST /visit             increments the visit count
+//	POST /slow              requests WORK before incrementing the count; only in policyLibraries
 //	POST /logout            deletes the session
 //	POST /everywhere        deletes all of the user's sessions, if Library.Everywhere is set
 //
@@ -69,8 +70,9 @@ type browser struct {
 
 // page is a response body.
 type page struct {
-	User   string
-	Visits int
+	User    string
+	Visits  int
+	Results []any // only from Laravel's /cache
 }
 
 // responseTimeout is longer than every library's own timeout. Otherwise a request that the browser

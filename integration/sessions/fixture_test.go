@@ -65,6 +65,12 @@ type fixture struct {
 func newFixture(t testing.TB, nodeArgs func(i int) []string) *fixture {
 	t.Helper()
 	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}, NodeArgs: nodeArgs})
+	return fixtureFor(t, c)
+}
+
+// fixtureFor returns a fixture for a running cluster whose replicas forward commands.
+func fixtureFor(t testing.TB, c *testkit.Cluster) *fixture {
+	t.Helper()
 	direct := (c.WaitMaster(clusterTimeout) + 1) % len(c.Nodes)
 	return &fixture{Cluster: c, direct: direct, port: testkit.Ports(t), environment: []string{
 		"SENTINELS=" + strings.Join(c.Sentinels(), ","), "MASTER_NAME=" + testkit.MasterName,

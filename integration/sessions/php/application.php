@@ -61,6 +61,9 @@ function page(string $path): array
         return [401, (object) []];
     } elseif ($path === '/visit') {
         $_SESSION['visits']++;
+    } elseif ($path === '/slow') {
+        work();
+        $_SESSION['visits']++;
     }
     $page = $_SESSION;
     if ($path === '/logout') {
@@ -81,7 +84,7 @@ function serve(callable $visit): void
     echo json_encode($page);
 }
 
-/** Runs the critical section by requesting the URL in WORK. */
+/** Runs the critical section or slow operation by requesting the URL in WORK. */
 function work(): void
 {
     file_get_contents(getenv('WORK')); // the error handler turns a failure into an exception

@@ -5,7 +5,10 @@
 
 declare(strict_types=1);
 
+use Illuminate\Auth\GenericUser;
 use Illuminate\Config\Repository;
+use Illuminate\Contracts\Auth\Authenticatable;
+use Illuminate\Contracts\Auth\UserProvider;
 use Illuminate\Contracts\Debug\ExceptionHandler;
 use Illuminate\Contracts\Http\Kernel as KernelContract;
 use Illuminate\Cookie\Middleware\EncryptCookies;
@@ -29,10 +32,25 @@ final class WebKernel extends Kernel
     protected $middleware = [EncryptCookies::class, StartSession::class];
 }
 
+/** Every user exists, and none has a password or a remember-me token. */
+final class Users implements UserProvider
+{
+    public function retrieveById($id) { return new GenericUser(['id' => $id, 'remember_token' => null]); }
+    public function retrieveByToken($id, $token) { return null; }
+    public function updateRememberToken(Authenticatable $user, $token) {}
+    public function retrieveByCredentials(array $credentials) { return null; }
+    public function validateCredentials(Authenticatable $user, array $credentials) { return false; }
+}
+
 $app = new Application(sys_get_temp_dir());
 $app->detectEnvironment(fn () => 'production');
 $app->instance('config', new Repository([
     'app' => ['key' => str_repeat('k', 32), 'cipher' => 'AES-256-CBC', 'debug' => false],
+    'auth' => [
+        'defaults' => ['guard' => 'web'],
+        'guards' => ['web' => ['driver' => 'session', 'provider' => 'users']],
+        'providers' => ['users' => ['driver' => 'any']],
+    ],
     'cache' => [
         'default' => 'redis',
         'prefix' => 'laravel',
@@ -47,9 +65,10 @@ $app->instance('config', new Repository([
 ]));
 $app->singleton(KernelContract::class, WebKernel::class);
 $app->singleton(ExceptionHandler::class, Handler::class);
-foreach (['Cache\Cache', 'Cookie\Cookie', 'Encryption\Encryption', 'Redis\Redis', 'Session\Session'] as $provider) {
+foreach (['Auth\Auth', 'Cache\Cache', 'Cookie\Cookie', 'Encryption\Encryption', 'Redis\Redis', 'Session\Session'] as $provider) {
     $app->register("Illuminate\\{$provider}ServiceProvider");
 }
+$app['auth']->provider('any', fn () => new Users());
 
 /** Returns the tagged cache of a user's sessions. Flushing it logs the user out everywhere. */
 function sessionsOf(string $user): Illuminate\Cache\TaggedCache
@@ -57,24 +76,39 @@ function sessionsOf(string $user): Illuminate\Cache\TaggedCache
     return cache()->tags("sessions:$user");
 }
 
+// Creates, deletes and recreates cache entries and a lock, and returns all results. The key is as
+// long as a session ID.
+$app['router']->post('/cache', function () {
+    [$cache, $key, $results] = [cache(), sha1('key'), []];
+    foreach (['text', '', ['id' => 42], serialize(['id' => 42]), 42] as $value) {
+        array_push($results, $cache->add($key, $value, 3600), $cache->add($key, 0, 3600), $cache->pull($key));
+    }
+    $lock = $cache->lock($key, 3600);
+    array_push($results, $lock->get(), $lock->release(), $lock->get(), $lock->get(), $lock->release());
+    array_push($results, $cache->forever($key, 1), $cache->increment($key), app('redis')->ttl("laravel:$key"));
+    return new JsonResponse(['results' => $results]);
+});
+
 $app['router']->any('/{page?}', function (Request $request, string $page = '') {
     $session = $request->session();
     if ($page === 'login') {
-        $session->invalidate();
-        $session->put(['user' => $request->query('user'), 'visits' => 0]);
-        sessionsOf($session->get('user'))->put($session->getId(), true, (int) getenv('LIFETIME'));
-    } elseif (!$session->has('user') || !sessionsOf($session->get('user'))->has($session->getId())) {
+        auth()->loginUsingId($request->query('user'));
+        sessionsOf(auth()->id())->put($session->getId(), true, (int) getenv('LIFETIME'));
+    } elseif (auth()->guest() || !sessionsOf(auth()->id())->has($session->getId())) {
         $session->flush();
         return new JsonResponse([], 401);
+    } elseif ($page === 'slow') {
+        work();
     }
-    $response = new JsonResponse($session->only(['user', 'visits']));
-    if ($page === 'visit') {
+    if ($page === 'visit' || $page === 'slow') {
         $session->increment('visits');
-        $response = new JsonResponse($session->only(['user', 'visits']));
-    } elseif ($page === 'logout') {
+    }
+    $response = new JsonResponse(['user' => auth()->id(), 'visits' => $session->get('visits', 0)]);
+    if ($page === 'logout') {
+        auth()->logout();
         $session->invalidate();
     } elseif ($page === 'everywhere') {
-        sessionsOf($session->get('user'))->flush();
+        sessionsOf(auth()->id())->flush();
     }
     return $response;
 });

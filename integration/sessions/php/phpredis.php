@@ -1,6 +1,7 @@
 <?php
 
-// Native PHP sessions with the phpredis handler for either a single server or Redis Cluster.
+// Native PHP sessions with the phpredis handler for either a single server or Redis Cluster. If
+// LOCKING is set, a request fails while another request is using its session.
 
 declare(strict_types=1);
 
@@ -12,5 +13,10 @@ if (getenv('CLUSTER')) {
 } else {
     ini_set('session.save_handler', 'redis');
     ini_set('session.save_path', sprintf('tcp://%s?database=%s', getenv('REDIS_ADDR'), getenv('DB')));
+}
+if (getenv('LOCKING')) {
+    ini_set('redis.session.locking_enabled', '1');
+    ini_set('redis.session.lock_expire', getenv('LIFETIME'));
+    ini_set('redis.session.lock_retries', '1');
 }
 handleRequest();

@@ -70,6 +70,9 @@ def handle_page(path, user, session, renew, end):
         return 401, {}
     elif path == "/visit":
         session["visits"] += 1
+    elif path == "/slow":
+        work()
+        session["visits"] += 1
     page = {"user": session["user"], "visits": session["visits"]}
     if path == "/logout":
         end()
@@ -77,7 +80,7 @@ def handle_page(path, user, session, renew, end):
 
 
 def work():
-    """Runs the critical section by requesting the URL in WORK."""
+    """Runs the critical section or slow operation by requesting the URL in WORK."""
     urllib.request.urlopen(os.environ["WORK"]).close()
 
 

@@ -51,7 +51,9 @@ def page(request, name=""):
     session = request.session
 
     def log_in():
-        user, _ = User.objects.get_or_create(username=request.GET["user"])
+        username = request.GET["user"]
+        defaults = {"id": int(username)} if username.isdigit() else {}
+        user, _ = User.objects.get_or_create(username=username, defaults=defaults)
         login(request, user)
         redis.sadd(sessions_of(user), session.session_key)
 

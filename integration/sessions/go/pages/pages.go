@@ -91,6 +91,11 @@ func visit(path, user string, s Session) (Visitor, error) {
 		return v, err
 	}
 	switch path {
+	case "/slow":
+		if err := Work(context.Background()); err != nil {
+			return v, err
+		}
+		fallthrough
 	case "/visit":
 		v.Visits++
 		err = s.Save(v)
@@ -111,7 +116,7 @@ func Handler(open func(w http.ResponseWriter, r *http.Request) Session) http.Han
 	})
 }
 
-// Work runs the critical section by fetching the URL in $WORK.
+// Work runs the critical section or slow operation by fetching the URL in $WORK.
 func Work(ctx context.Context) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, os.Getenv("WORK"), nil)
 	if err != nil {
