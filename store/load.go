@@ -10,7 +10,7 @@ import (
 func (s *Store) LoadSystem(sys System) {
 	s.sys, s.sessions = sys, sessionTables{}.with(sys.Policies)
 	s.seeds = newSeeds(sys.HashSeed)
-	s.publishSystem()
+	s.published.setSystem(&s.sys)
 }
 
 // LoadShared sets the shared records. It must be called after LoadSystem. It fails if a record is
@@ -37,7 +37,7 @@ func (s *Store) LoadShared(list iter.Seq2[SharedID, Shared]) error {
 		return err
 	}
 	s.sys.Shared, s.sys.Users, s.sys.Policies, s.sessions = records, users, policies, sessionTables{}.with(policies)
-	s.publishSystem()
+	s.published.setSystem(&s.sys)
 	return nil
 }
 

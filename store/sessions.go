@@ -22,6 +22,14 @@ func PolicyDeletion(name string) SharedChange {
 	return SharedChange{ID: SharedID{SharedPolicy, name}, Deleted: true}
 }
 
+// Policies returns the cluster's session policies. It is lock-free.
+func (s *Store) Policies() session.Policies {
+	if list := s.published.policies.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
+
 // policies returns a copy of list in which the policies affected by changes are reloaded from s.
 func (s *SharedRecords) policies(list session.Policies, changes []SharedChange, databases int) (session.Policies, error) {
 	for i := range changes {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // Store holds the databases and the system state. It is safe for concurrent use. View, Update and
@@ -45,6 +46,7 @@ type published struct {
 	waiters   atomic.Int64
 	unloaded  atomic.Bool
 	users     atomic.Pointer[acl.Users]
+	policies  atomic.Pointer[session.Policies]
 	imported  atomic.Pointer[Import]
 	ownership atomic.Pointer[ownership.State]
 }
@@ -161,7 +163,7 @@ func (s *Store) Update(timestamp int64, seed uint64, fn func(tx *Tx)) []Event {
 		}
 		tx.close()
 		s.releaseRetired()
-		s.publishSystem()
+		s.published.setSystem(&s.sys)
 		s.updatePressure()
 		s.mu.Unlock()
 	}()
@@ -209,7 +211,7 @@ func (s *Store) Replace(built *Store) {
 	s.published.unloaded.Store(false)
 	built.content = content{}
 	s.countWaiters()
-	s.publishSystem()
+	s.published.setSystem(&s.sys)
 	s.updatePressure()
 }
 

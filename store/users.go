@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
 )
@@ -84,19 +85,23 @@ func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.U
 // the change was acknowledged. Users is lock-free.
 func (s *Store) Users() *acl.Users { return s.published.users.Load() }
 
-// publishSystem makes the current system state visible to Users, Import, Ownership and Ops. The
-// caller must hold the exclusive lock.
-func (s *Store) publishSystem() {
-	if current := s.sys.Users; s.published.users.Load() != current {
-		s.published.users.Store(current)
+// setSystem makes the given system state visible to Policies, Users, Import, Ownership and
+// Ops. The caller must hold the exclusive lock.
+func (p *published) setSystem(sys *System) {
+	if last := p.policies.Load(); last == nil || !slices.Equal(*last, sys.Policies) {
+		current := sys.Policies
+		p.policies.Store(&current)
 	}
-	if current := s.sys.Import; s.published.imported.Load() != current {
-		s.published.imported.Store(current)
+	if current := sys.Users; p.users.Load() != current {
+		p.users.Store(current)
 	}
-	if current := s.sys.Ownership; s.published.ownership.Load() != current {
-		s.published.ownership.Store(current)
+	if current := sys.Import; p.imported.Load() != current {
+		p.imported.Store(current)
 	}
-	s.published.ops.Store(s.sys.Ops)
+	if current := sys.Ownership; p.ownership.Load() != current {
+		p.ownership.Store(current)
+	}
+	p.ops.Store(sys.Ops)
 }
 
 // Ops returns System.Ops as of the last completed Update, without taking the lock. Journals have

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 func userSpec(name, syntax, summary, complexity string, do Handler) *Spec {
@@ -165,13 +166,17 @@ const (
 	UsersReplace = "only"
 )
 
-const shareUsersName = "shareusers"
+const (
+	shareUsersName = "shareusers"
+	// policyMarker precedes a session policy's name and encoding. It is not a valid user name.
+	policyMarker = "session policy"
+)
 
 // InternalSpecs returns the server's internal operations, which go through the log like commands.
 func InternalSpecs() []*Spec {
 	return append(importSpecs(), &Spec{
 		Name: shareUsersName, Arity: -2, Flags: FlagInternal | FlagAdmin, Group: "server", Since: "7.0.0",
-		Summary: "Loads users from a config or ACL file into the cluster.", Complexity: "O(N) in the number of users",
+		Summary: "Loads users and session policies from a config or ACL file into the cluster.", Complexity: "O(N) in the number of users",
 		Syntax: "<MISSING | ONLY> [name count rule [rule ...]]", Do: Replicates(parseShareUsers, shareUsers),
 	})
 }
@@ -179,8 +184,15 @@ func InternalSpecs() []*Spec {
 // ShareUsers returns the arguments for the operation that adds users to the cluster. The first such
 // operation initializes the cluster's users, even if its list is empty. No other operation
 // initializes them, so permissions are not enforced until the first master has added its users.
-func ShareUsers(mode string, users []*acl.User) []string {
+//
+// The operation also adds the given session policies, so that a new cluster never has users but
+// lacks its policies. In either mode, it skips a policy that has existed in the cluster or that the
+// cluster rejects.
+func ShareUsers(mode string, users []*acl.User, policies ...*session.Policy) []string {
 	args := []string{shareUsersName, mode}
+	for _, p := range policies {
+		args = append(args, policyMarker, p.Name, p.Encode())
+	}
 	for _, u := range users {
 		rules := u.Rules()
 		args = append(append(args, u.Name(), strconv.Itoa(len(rules))), rules...)
@@ -189,8 +201,9 @@ func ShareUsers(mode string, users []*acl.User) []string {
 }
 
 type sharedUsers struct {
-	only  bool
-	users []*acl.User
+	only     bool
+	users    []*acl.User
+	policies []*session.Policy
 }
 
 func parseShareUsers(args [][]byte) (op sharedUsers, err error) {
@@ -198,7 +211,15 @@ func parseShareUsers(args [][]byte) (op sharedUsers, err error) {
 	if !op.only && string(args[1]) != UsersAddMissing {
 		return op, resp.ErrSyntax
 	}
-	for rest := args[2:]; len(rest) > 0; {
+	rest := args[2:]
+	for ; len(rest) >= 3 && string(rest[0]) == policyMarker; rest = rest[3:] {
+		p, err := session.DecodePolicy(string(rest[1]), string(rest[2]))
+		if err != nil {
+			return op, err
+		}
+		op.policies = append(op.policies, p)
+	}
+	for len(rest) > 0 {
 		if len(rest) < 2 {
 			return op, resp.ErrSyntax
 		}
@@ -237,5 +258,11 @@ func shareUsers(tx *store.Tx, op sharedUsers) resp.Value {
 			records = append(records, store.UserTombstone(id.Name))
 		}
 	}
-	return putUsers(tx, records...)
+	reply := putUsers(tx, records...)
+	for _, p := range op.policies {
+		if _, known := shared.Get(store.SharedID{Kind: store.SharedPolicy, Name: p.Name}); !known {
+			_ = setPolicy(tx, p) // the node that configures a rejected policy reports it
+		}
+	}
+	return reply
 }

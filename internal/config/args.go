@@ -54,7 +54,7 @@ func flagArity(name string) (many, known bool) {
 	}
 	redis, ok := redisconf.Find(name)
 	if d := find(name); d != nil {
-		return ok && d.kind.multi() || d.Name == "user" || d.Name == "rename-command", true
+		return ok && d.kind.multi() || d.Name == "user" || d.Name == sessionPolicy || d.Name == "rename-command", true
 	}
 	return ok && redis.Syntax == redisconf.List, ok
 }

@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"path/filepath"
 	"time"
+
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // Config holds the value of every directive. Once returned by Load or Settings it is immutable,
@@ -89,6 +91,8 @@ type Config struct {
 	HandoverHold    time.Duration // how long the old master serves its clients after a handover
 	LogStore        string        // LogStoreWAL or LogStoreBolt
 	DigestEvery     int           // log entries between digest checks; 0 disables them
+
+	SessionPolicies session.Policies // added to the cluster unless they have existed there
 
 	// Users and TLS.
 	Users            [][]string // data port users, each a name followed by its rules

@@ -25,7 +25,7 @@ type Directive struct {
 	// Common directives are set per node but should have the same value on all nodes; otherwise
 	// clients see different behavior after a failover. Nodes log a warning if their values differ.
 	Common bool
-	// Secret keeps the value out of logs and errors. Hidden also keeps it out of CONFIG GET.
+	// Secret keeps the value out of logs and errors. Hidden keeps it out of CONFIG GET.
 	Secret, Hidden bool
 	Short          string // one-line summary
 	Long           string // details for the documentation
@@ -91,7 +91,7 @@ const (
 
 var directives = slices.Concat(
 	networkDirectives, userDirectives, transportDirectives, clientDirectives, memoryDirectives, sentinelDirectives, shardDirectives, clusterDirectives, backupDirectives,
-	scriptDirectives, monitoringDirectives, redisDirectives, processDirectives,
+	sessionDirectives, scriptDirectives, monitoringDirectives, redisDirectives, processDirectives,
 )
 
 var networkDirectives = []Directive{

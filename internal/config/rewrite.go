@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // ClusterState is the replicated state that CONFIG REWRITE saves along with the directives, so that
@@ -14,6 +15,9 @@ type ClusterState struct {
 	// Users are the data port users, each a name followed by rules with hashed passwords. They
 	// replace the "user" and "requirepass" lines. If Users is nil, those lines are left unchanged.
 	Users [][]string
+	// Policies replace the "session-policy" lines. They are ignored if Users is nil, which means
+	// that the node does not have the cluster's state yet.
+	Policies session.Policies
 	// ClusterSecret is "" if the file does not need to contain the secret.
 	ClusterSecret string
 }
@@ -59,7 +63,11 @@ func (s *Settings) Rewrite(text []byte, state ClusterState) []byte {
 		edits = append(edits, edit{matches: matchNames("cluster-secret"), line: redisconf.Join("cluster-secret", state.ClusterSecret)})
 	}
 	if state.Users != nil && c.ACLFile == "" {
-		edits = append(edits, userEdits(state.Users)...)
+		edits = append(edits, listEdits("user", state.Users)...)
+		edits = append(edits, edit{matches: matchNames("requirepass")})
+	}
+	if state.Users != nil {
+		edits = append(edits, listEdits(sessionPolicy, policyLines(state.Policies))...)
 	}
 	return rewrite(text, edits)
 }
@@ -145,19 +153,19 @@ func matchNames(names ...string) func(args []string) bool {
 	}
 }
 
-// userEdits returns edits that write the given users and remove all other "user" and "requirepass"
-// lines.
-func userEdits(users [][]string) []edit {
+// listEdits returns edits that write the given lines of a repeatable directive and remove all its
+// other lines. A line is identified by its first argument.
+func listEdits(directive string, lines [][]string) []edit {
 	var edits []edit
-	for _, user := range users {
+	for _, line := range lines {
 		edits = append(edits, edit{
 			matches: func(args []string) bool {
-				return strings.EqualFold(args[0], "user") && len(args) > 1 && len(user) > 0 && args[1] == user[0]
+				return strings.EqualFold(args[0], directive) && len(args) > 1 && len(line) > 0 && args[1] == line[0]
 			},
-			line: "user " + redisconf.Join(user...),
+			line: directive + " " + redisconf.Join(line...),
 		})
 	}
-	return append(edits, edit{matches: matchNames("user", "requirepass")})
+	return append(edits, edit{matches: matchNames(directive)})
 }
 
 // rewrite applies the edits to text. If several edits match a line, the first one wins.

@@ -10,7 +10,7 @@ import (
 // Validate checks that the values are valid and consistent with each other. The error lists every
 // problem, one per line.
 func (c *Config) Validate() error {
-	return errors.Join(c.validateValues(), c.validateEphemeral(), c.validateCluster(), c.validatePorts(), c.validateSizes())
+	return errors.Join(c.validateValues(), c.validateEphemeral(), c.validateCluster(), c.validatePorts(), c.validateSizes(), c.validatePolicies())
 }
 
 // validateValues checks that every value survives a round trip through its parser.

@@ -163,7 +163,7 @@ func (n *Node) directives() *config.Config {
 	return &c
 }
 
-// checkLeave returns an error if members, data or users would be lost by leaving the cluster.
+// checkLeave returns an error if leaving the cluster would lose members, data, users or policies.
 func (n *Node) checkLeave() error {
 	v := n.raft.View()
 	if others := len(v.Members) - 1; others > 0 {
@@ -181,6 +181,10 @@ func (n *Node) checkLeave() error {
 	if names := n.users.Unsaved(); len(names) > 0 {
 		return fmt.Errorf("this node has users that are not in its configuration (%s), so nothing was changed. "+
 			"To discard them and join another cluster, run ACL DELUSER first", strings.Join(names, " "))
+	}
+	if names := n.users.UnsavedPolicies(); len(names) > 0 {
+		return fmt.Errorf("this node has session policies that are not in its configuration (%s), so nothing was changed. "+
+			"To discard them and join another cluster, run SESSION POLICY DEL first", strings.Join(names, " "))
 	}
 	return nil
 }

@@ -12,8 +12,8 @@ import (
 
 var errNoFile = errors.New("The server is running without a config file") //nolint:staticcheck // Redis's wording
 
-// Rewrite implements CONFIG REWRITE. In addition to the changed directives, it writes the ACL users
-// and the cluster secret, which a node needs to rejoin after losing its disk.
+// Rewrite implements CONFIG REWRITE. In addition to the changed directives, it writes the ACL users,
+// the session policies and the cluster secret, which a node needs to rejoin after losing its disk.
 func (c configCommand) Rewrite() error {
 	directives := c.Config()
 	if directives.File == "" {
@@ -25,7 +25,11 @@ func (c configCommand) Rewrite() error {
 	if c.n.roles.Role().Loading {
 		users = nil // the users may be stale while the node is loading
 	}
-	err := durable.UpdateFile(directives.File, func(text []byte) []byte { return c.Settings.Rewrite(text, c.n.replicatedConfig(users)) })
+	state := c.n.replicatedConfig(users)
+	err := durable.UpdateFile(directives.File, func(text []byte) []byte { return c.Settings.Rewrite(text, state) })
+	if err == nil && users != nil {
+		c.n.users.SavedPolicies(state.Policies)
+	}
 	if err == nil && users != nil && directives.ACLFile == "" {
 		c.n.users.Saved(users)
 	}
@@ -41,6 +45,7 @@ func (c configCommand) Rewrite() error {
 // replicatedConfig returns the replicated state that belongs in the configuration file.
 func (n *Node) replicatedConfig(users *acl.Users) (k config.ClusterState) {
 	if users != nil {
+		k.Policies = n.state.Policies()
 		for u := range users.All() {
 			k.Users = append(k.Users, strings.Split(u.String(), " ")[1:])
 		}

@@ -74,7 +74,7 @@ func (n *Node) openMembership() {
 		Settings: n.settings, Raft: n.raft, FSM: n.fsm, Members: n.members, Roles: n.roles,
 		Handovers: n.handovers, Log: n.log, CallMaster: n.requestMemberChange,
 		Advice:          func() string { return n.status.Cluster(context.Background()).Verdict.Advice },
-		MismatchedUsers: n.users.Mismatched,
+		MismatchedUsers: n.users.Mismatched, MismatchedPolicies: n.users.MismatchedPolicies,
 	})
 }
 

@@ -219,6 +219,14 @@ func DecodePolicy(name, contents string) (*Policy, error) {
 // Policies is an immutable list of policies with disjoint scopes, sorted by name.
 type Policies []*Policy
 
+// Names returns the names of the policies.
+func (list Policies) Names() (names []string) {
+	for _, p := range list {
+		names = append(names, p.Name)
+	}
+	return names
+}
+
 // Find returns the named policy, or nil.
 func (list Policies) Find(name string) *Policy {
 	return list.first(func(p *Policy) bool { return p.Name == name })

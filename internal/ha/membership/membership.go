@@ -36,9 +36,10 @@ type Config struct {
 	// CallMaster sends a removal, demotion or replacement to the master, which passes it to Change.
 	CallMaster func(ctx context.Context, c *adminapi.MemberChange) error
 
-	// Advice and MismatchedUsers return the values of the corresponding RAFT STATUS fields.
-	Advice          func() string
-	MismatchedUsers func() []string
+	// These functions return the values of the corresponding RAFT STATUS fields.
+	Advice             func() string
+	MismatchedUsers    func() []string
+	MismatchedPolicies func() []string
 }
 
 // Manager shows and changes the cluster's membership. It is safe for concurrent use.
@@ -82,6 +83,7 @@ func (m *Manager) Status() []adminapi.Pair {
 		{Name: "lease", Value: leaseText(&s.Lease)},
 		{Name: "secret", Value: secretText(m.cfg.Raft)},
 		{Name: "users-differing", Value: strings.Join(m.cfg.MismatchedUsers(), " ")},
+		{Name: "policies-differing", Value: strings.Join(m.cfg.MismatchedPolicies(), " ")},
 		{Name: "version", Value: m.cfg.Members.Self().Version},
 	}
 }

@@ -1,7 +1,7 @@
 // Package users manages the data port's ACL users, which are replicated state. A node's
 // configuration only seeds them: the first master of a new cluster commits its users before any
 // client is served, and the other nodes then add any of their users that have never existed in the
-// cluster.
+// cluster. Configured session policies are seeded in the same way, by the same operation.
 package users
 
 import (
@@ -26,6 +26,7 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // Config holds the dependencies of a Manager.
@@ -49,7 +50,8 @@ type Config struct {
 // Manager reconciles the configured users with the cluster's. It is safe for concurrent use.
 type Manager struct {
 	cfg        Config
-	configured atomic.Pointer[acl.Users] // the users in this node's configuration; never nil
+	configured atomic.Pointer[acl.Users]        // the users in this node's configuration; never nil
+	policies   atomic.Pointer[session.Policies] // likewise for session policies
 	pending    chan struct{}
 	merged     atomic.Bool // whether the configured users have been merged into the cluster's
 	saving     sync.Mutex  // serializes writes to the ACL file
@@ -59,6 +61,7 @@ type Manager struct {
 func New(cfg Config) *Manager {
 	u := &Manager{cfg: cfg, pending: make(chan struct{}, 1)}
 	u.Saved(cfg.Configured.data.with(cfg.Settings.Config().RequirePass))
+	u.SavedPolicies(cfg.Settings.Config().SessionPolicies)
 	return u
 }
 
@@ -81,7 +84,7 @@ func (u *Manager) Users() *acl.Users {
 // unseeded reports whether the first master of a new cluster has yet to commit its users.
 func (u *Manager) unseeded() bool { return u.cfg.Store.Users() == nil }
 
-// Seed commits this node's users as the initial users of a new cluster. It does nothing if the
+// Seed commits this node's users and session policies to a new cluster. It does nothing if the
 // cluster already has users.
 func (u *Manager) Seed(ctx context.Context) error {
 	if !u.unseeded() {
@@ -113,6 +116,7 @@ func (u *Manager) Run(ctx context.Context) error {
 		}
 		if !u.merged.Load() && u.merge(ctx) {
 			u.merged.Store(true)
+			u.logMismatchedPolicies()
 			if names := u.Mismatched(); len(names) > 0 {
 				remedy := "run CONFIG REWRITE to update the config file"
 				if u.File() != nil {
@@ -142,19 +146,23 @@ func (u *Manager) merge(ctx context.Context) bool {
 	return err == nil
 }
 
-// addMissingCommand returns a command that adds those configured users that have never existed in
-// the cluster. It omits an unmodified "default" user so that another node can still add its own
-// definition.
+// addMissingCommand returns a command that adds those configured users and policies that have never
+// existed in the cluster. It omits an unmodified "default" user so that another node can still add
+// its own definition.
 func (u *Manager) addMissingCommand() []string {
-	var shared *store.SharedRecords
-	u.cfg.FSM.View(0, func(r *store.Reader) { shared = r.System().Shared })
+	shared := u.shared()
 	var list []*acl.User
 	for user := range u.configuredUsers() {
 		if _, known := shared.Get(store.SharedID{Kind: store.SharedUser, Name: user.Name()}); !known {
 			list = append(list, user)
 		}
 	}
-	return command.ShareUsers(command.UsersAddMissing, list)
+	return command.ShareUsers(command.UsersAddMissing, list, u.missingPolicies(shared)...)
+}
+
+func (u *Manager) shared() (records *store.SharedRecords) {
+	u.cfg.FSM.View(0, func(r *store.Reader) { records = r.System().Shared })
+	return records
 }
 
 // configuredUsers iterates over the configured users, skipping an unmodified "default".
