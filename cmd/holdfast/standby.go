@@ -56,9 +56,9 @@ func (p program) standbyStartCommand() *cobra.Command {
 		Use:   "start --from HOST:PORT,...",
 		Short: "Start replicating from a primary cluster",
 		Long: `Copy all keys from the primary cluster, then replicate its writes. The standby is
-read-only until it is promoted. Users and settings are not replicated. Nodes
-authenticate to the primary with the masteruser and masterauth directives, or with
-requirepass if masterauth is not set.
+read-only until it is promoted. Users, session policies and settings are not
+replicated. Nodes authenticate to the primary with the masteruser and masterauth
+directives, or with requirepass if masterauth is not set.
 
 --discard is required if this cluster may have keys that the primary lacks. That can
 happen if this cluster used to be the primary and its standby was promoted while it

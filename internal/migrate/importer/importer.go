@@ -318,6 +318,7 @@ func (m *Importer) check(ctx context.Context, master *psyncclient.Client) (strin
 	target := preflight.Target{
 		ID: m.cfg.Cluster.ID(), Login: m.cfg.Settings.Config().MasterUser, Now: m.cfg.Log.Now,
 		Complete: m.state().Phase == ownership.Following, UsedMemory: m.cfg.Store.Used(),
+		Policies: m.cfg.Store.Policies().Names(),
 	}
 	m.cfg.Log.View(0, func(r *store.Reader) {
 		settings := r.System().Settings

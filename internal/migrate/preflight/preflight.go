@@ -32,6 +32,7 @@ var transientErrors = []string{"BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "
 type Target struct {
 	ID           string       // cluster ID
 	Users        []string     // names of the enabled ACL users
+	Policies     []string     // names of the session policies
 	MaxMemory    int64        // in bytes; 0 means unlimited
 	UsedMemory   int64        // size of the keys, as counted against MaxMemory
 	Complete     bool         // the copy is complete, so UsedMemory is the size of the data
@@ -55,6 +56,7 @@ func Check(ctx context.Context, c *psyncclient.Client, t Target) (findings []str
 	info, err := c.Info(ctx, "default")
 	k.classify(err, "+info")
 	k.users(ctx)
+	k.policies(info)
 	k.memory(info)
 	k.events(ctx)
 	k.clock(ctx)
@@ -115,6 +117,16 @@ func (k *checker) users(ctx context.Context) {
 	missing := slices.DeleteFunc(enabled, func(name string) bool { return slices.Contains(k.target.Users, name) })
 	if len(missing) > 0 {
 		k.report("Users that are enabled on the source cannot log in to this cluster (%s); create or enable them here with ACL SETUSER.", list(missing))
+	}
+}
+
+// policies uses INFO, because permission to list the policies is also permission to delete them.
+func (k *checker) policies(info map[string]string) {
+	missing := slices.DeleteFunc(strings.Split(info["session_policies"], ","), func(name string) bool {
+		return name == "" || slices.Contains(k.target.Policies, name)
+	})
+	if len(missing) > 0 {
+		k.report("The source has session policies that this cluster lacks (%s), so they would no longer be enforced; create them here with SESSION POLICY SET.", list(missing))
 	}
 }
 

@@ -33,6 +33,9 @@ func (m *Monitor) Info() respserver.Info {
 	if names := m.cfg.SettingsCheck.Mismatched(); len(names) > 0 {
 		info.Extra = append(info.Extra, respserver.Pair{Name: "settings_differ_between_nodes", Value: strings.Join(names, ",")})
 	}
+	if names := m.cfg.Store.Policies().Names(); len(names) > 0 { // for a standby's preflight check
+		info.Extra = append(info.Extra, respserver.Pair{Name: "session_policies", Value: strings.Join(names, ",")})
+	}
 	return info
 }
 

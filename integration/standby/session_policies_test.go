@@ -1,0 +1,147 @@
+package standby_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+const (
+	webPolicy = "web PREFIX sess: OWNER @json/user TOMBSTONE 600"
+	maxAge    = " MAXAGE 3600"
+)
+
+// login writes a session without a TTL for each of the given IDs.
+func (s *site) login(user string, ids ...string) {
+	s.t.Helper()
+	for _, id := range ids {
+		s.do(fmt.Sprintf(`SET sess:%s {"user":%q}`, id, user))
+	}
+}
+
+// A standby tracks sessions and tombstones without changing any key, and enforces its own policy
+// once it is promoted.
+func TestPromotedStandbyEnforcesPolicy(t *testing.T) {
+	harness.Parallel(t)
+	for _, name := range []string{"planned", "forced"} {
+		t.Run(name, func(t *testing.T) {
+			harness.Parallel(t)
+			a, b := startSite(t, 1), newSite(t, testkit.ClusterOptions{Args: []string{"--session-policy", webPolicy + maxAge}})
+			b.start()
+			a.do("SESSION POLICY SET " + webPolicy)
+			a.login("ann", "copied")
+			a.login("bob", "revoked")
+			b.follow(a)
+			a.login("eve", "deleted", "overwritten")
+			a.expect("SESSION REVOKE web bob", "[:1 :0]")
+			a.login("bob", "revoked")
+			a.do("DEL sess:deleted")
+			a.do("SET sess:overwritten {}")
+			a.login("ann", "streamed")
+			b.waitReply("TTL sess:streamed", ":-1")
+			b.expect("TTL sess:copied", ":-1")
+			b.expect("SESSION REVOKE web ann", "READONLY")
+
+			if name == "forced" {
+				b.waitField("complete-until", "Z")
+				a.kill()
+				b.do("STANDBY PROMOTE SINCE " + b.field("complete-until"))
+			} else {
+				b.operate(promote)
+			}
+			b.login("bob", "revoked")
+			b.login("eve", "deleted", "overwritten")
+			b.expect("EXISTS sess:revoked sess:deleted sess:overwritten", ":0")
+			for _, key := range []string{"sess:copied", "sess:streamed"} {
+				eventually(t, "MAXAGE applies to "+key, func() error {
+					ttl := b.do("TTL " + key).Int()
+					return testkit.Check(ttl > 3000 && ttl <= 3600, "the TTL is %d", ttl)
+				})
+			}
+			b.expect("SESSION REVOKE web ann", "[:2 :0]")
+			b.login("ann", "copied", "streamed", "new")
+			b.expect("KEYS *", `*[$"sess:new"]`)
+		})
+	}
+}
+
+// A policy that is added only to the primary is reported by both kinds of promotion, even if the
+// standby logs in as the restricted replication user.
+func TestPromotionReportsMissingPolicy(t *testing.T) {
+	harness.Parallel(t)
+	opts := testkit.ClusterOptions{Args: []string{"--user", "peer on >secret " + peerRules, "--masteruser", "peer", "--masterauth", "secret"}}
+	a, b := newSite(t, opts), newSite(t, opts)
+	a.start()
+	b.start()
+	a.login("ann", "1")
+	b.follow(a)
+	a.do("SESSION POLICY SET " + webPolicy)
+	const finding = `session policies that this cluster lacks ("web")`
+	b.refuse(promote, finding)
+	b.waitField("preflight", finding)
+	b.waitField("complete-until", "Z")
+
+	a.kill()
+	b.refuse(forcePromote, finding)
+	b.do("SESSION POLICY SET " + webPolicy)
+	b.do("STANDBY PROMOTE SINCE " + b.field("complete-until") + " IGNOREPREFLIGHT")
+	b.expect("SESSION REVOKE web ann", "[:1 :0]")
+}
+
+// A Redis replica receives every removal and every expire time that results from a policy.
+func TestRedisReplicaFollowsPolicy(t *testing.T) {
+	harness.Parallel(t)
+	a := startSite(t, 1)
+	redis := testkit.MustDial(t, testkit.StartRedis(t).Addr())
+	redis.MustDo(t, "REPLICAOF", "127.0.0.1", fmt.Sprint(a.Nodes[0].Port))
+	compare := func(ids ...string) {
+		t.Helper()
+		step := fmt.Sprint(a.do("INCR step").Int())
+		eventually(t, "Redis has caught up", func() error {
+			r, err := redis.Do("GET", "step")
+			return testkit.Check(string(r.Text) == step, "%s (%v)", r, err)
+		})
+		a.expect("DBSIZE", fmt.Sprint(":", len(ids)+1))
+		lines := []string{"DBSIZE"}
+		for _, id := range ids {
+			a.expect("EXISTS sess:"+id, ":1")
+			lines = append(lines, "GET sess:"+id, "PEXPIRETIME sess:"+id)
+		}
+		for _, line := range lines {
+			if got, want := redis.MustDo(t, strings.Fields(line)...), a.do(line); got.String() != want.String() {
+				t.Fatalf("%s = %s on Redis, want %s", line, got, want)
+			}
+		}
+	}
+	a.login("ann", "1")
+	compare("1")
+
+	a.do("SESSION POLICY SET " + webPolicy + maxAge + " MAXPEROWNER 2")
+	a.login("ann", "2")
+	a.login("bob", "3", "4")
+	a.do("PERSIST sess:3")
+	a.do("EXPIRE sess:4 99999")
+	compare("1", "2", "3", "4")
+	for id := 1; id <= 4; id++ {
+		if ttl := a.do(fmt.Sprint("TTL sess:", id)).Int(); ttl <= 0 || ttl > 3600 {
+			t.Errorf("session %d has the TTL %d", id, ttl)
+		}
+	}
+
+	a.login("ann", "5") // exceeds MAXPEROWNER
+	compare("2", "3", "4", "5")
+	a.do("SESSION REVOKE web bob")
+	compare("2", "5")
+	a.login("ann", "1") // blocked by a tombstone
+	a.do("SET sess:3 {}")
+	a.login("bob", "3", "4")
+	compare("2", "5")
+	a.do("SESSION POLICY SET " + webPolicy + " MAXAGE 1800")
+	compare("2", "5")
+	if stats := redis.MustDo(t, "INFO", "commandstats"); !strings.Contains(string(stats.Text), "cmdstat_del:") {
+		t.Errorf("the removals were not streamed: %s", stats)
+	}
+}
