@@ -271,3 +271,15 @@ groups:
         annotations:
           summary: The nodes have been running different versions for more than an hour.
           runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#rolling-upgrade
+
+      # Session policies
+      # Without OWNER every matching key is a session, so such a policy never raises this alert.
+      - alert: HoldfastSessionOwnersNotFound
+        expr: |
+          max by (job, policy) (holdfast_session_keys and holdfast_session_indexing == 0) > 0
+            and max by (job, policy) (holdfast_session_active) == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Keys match session policy {{ $labels.policy }}, but none has an owner."
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-owners-not-found

@@ -706,3 +706,29 @@ tests:
               summary: "A script exceeded its limit on a and was rolled back."
               runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#script-aborted
       - {eval_time: 20m, alertname: HoldfastScriptAborted, exp_alerts: []}
+
+  - name: One session policy finds no owners until a user logs in; others are indexing or unused.
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_session_keys{job="holdfast", instance="a", policy="web"}', values: '9x45'}
+      - {series: 'holdfast_session_active{job="holdfast", instance="a", policy="web"}', values: '0x40 1x4'}
+      - {series: 'holdfast_session_indexing{job="holdfast", instance="a", policy="web"}', values: '0x45'}
+      - {series: 'holdfast_session_keys{job="holdfast", instance="b", policy="web"}', values: '9x45'}
+      - {series: 'holdfast_session_active{job="holdfast", instance="b", policy="web"}', values: '0x45'}
+      - {series: 'holdfast_session_indexing{job="holdfast", instance="b", policy="web"}', values: '0x45'}
+      - {series: 'holdfast_session_keys{job="holdfast", instance="a", policy="new"}', values: '9x45'}
+      - {series: 'holdfast_session_active{job="holdfast", instance="a", policy="new"}', values: '0x45'}
+      - {series: 'holdfast_session_indexing{job="holdfast", instance="a", policy="new"}', values: '1x45'}
+      - {series: 'holdfast_session_keys{job="holdfast", instance="a", policy="unused"}', values: '0x45'}
+      - {series: 'holdfast_session_active{job="holdfast", instance="a", policy="unused"}', values: '0x45'}
+      - {series: 'holdfast_session_indexing{job="holdfast", instance="a", policy="unused"}', values: '0x45'}
+    alert_rule_test:
+      - {eval_time: 25m, alertname: HoldfastSessionOwnersNotFound, exp_alerts: []}
+      - eval_time: 35m
+        alertname: HoldfastSessionOwnersNotFound
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, policy: web}
+            exp_annotations:
+              summary: "Keys match session policy web, but none has an owner."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-owners-not-found
+      - {eval_time: 43m, alertname: HoldfastSessionOwnersNotFound, exp_alerts: []}

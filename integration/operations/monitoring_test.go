@@ -123,7 +123,9 @@ func (m monitor) alert(t testing.TB, name, peer string) error {
 // result, every metric used by a rule exists, and a dead master raises an alert.
 func TestPrometheusScrapesCluster(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", t.TempDir()}})
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{
+		"--backup-to", t.TempDir(), "--session-policy", "web PREFIX sess: OWNER @json/user TOMBSTONE 60",
+	}})
 	m := startPrometheus(t, c)
 	stop, clients := make(chan struct{}), testkit.MustDial(t, c.Nodes[c.WaitMaster(harness.Timeout)].Addr())
 	trafficErr := make(chan error, 1)

@@ -76,6 +76,7 @@ func TestStatusPageFollowsFailures(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{
 		"--master-name", name + "," + testkit.MasterName, "--maxmemory", "64mb",
 		"--election-timeout", "1s", // the browser's startup must not cause a failover
+		"--session-policy", "web PREFIX sess: OWNER @json/user TOMBSTONE 60",
 	}})
 	master := c.Nodes[c.WaitMaster(harness.Timeout)]
 	others := harness.OtherNodes(c, master)
@@ -88,6 +89,11 @@ func TestStatusPageFollowsFailures(t *testing.T) {
 	p.waitFor(element("#chart-keys .legend")+".textContent", "n10n20n30") // every node reports 0 keys
 	p.waitText("#chart-data:has(canvas)", "maxmemory 64 MiB")
 	p.waitFor(element("#theme")+".click(), document.documentElement.dataset.theme", "dark")
+
+	p.waitText("#policies", "Session policy web", "No matching keys")
+	harness.DoOnMaster(t, c, "SET", "sess:1", "{}")
+	p.waitText("#verdict.ok", "Healthy", "none has an owner")
+	p.waitText("#policies", "No owners", "Matching keys\n1")
 
 	master.Kill9()
 	p.waitText("#verdict.warning", "Degraded", master.ID+" has not responded")

@@ -92,8 +92,9 @@ var onlyOn = map[string]string{
 func TestMetricsPage(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, times...)
+		all := trio(t, nil, append([]string{"session-policy", "web PREFIX sess: OWNER @json/user TOMBSTONE 60"}, times...)...)
 		master := waitMaster(t, all...)
+		equalDigests(t, all)
 		for _, m := range all {
 			c := m.dial()
 			for _, args := range [][]string{{"SET", "k", "v", "EX", "100"}, {"GET", "k"}, {"GET", "none"}, {"NOSUCH"}, {"GET"}} {

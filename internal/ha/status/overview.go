@@ -10,7 +10,9 @@ import (
 type Overview struct {
 	Overall  Condition            `json:"overall"`
 	Problems []Verdict            `json:"problems"` // most severe first
+	Warnings []Verdict            `json:"warnings"` // these do not affect Overall
 	Nodes    map[string]Condition `json:"nodes"`    // by node ID
+	Policies map[string]Condition `json:"policies"` // by session policy name
 	Backup   Condition            `json:"backup"`
 	Peer     Condition            `json:"peer"` // the import or standby pair
 }
@@ -44,6 +46,10 @@ func (c *Cluster) Overview() Overview {
 	o.Overall = c.overallCondition(o.Problems)
 	for i := range c.Nodes {
 		o.Nodes[c.Nodes[i].ID] = c.nodeCondition(&c.Nodes[i])
+	}
+	o.Warnings, o.Policies = c.warnings(), map[string]Condition{}
+	for i := range c.Policies {
+		o.Policies[c.Policies[i].Name] = c.Policies[i].condition()
 	}
 	return o
 }

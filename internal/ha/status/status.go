@@ -30,6 +30,8 @@ type Cluster struct {
 	MasterUnchecked bool `json:"master-unchecked,omitempty"`
 	// Ephemeral is set if the nodes keep their data only in memory.
 	Ephemeral bool `json:"ephemeral,omitempty"`
+	// Policies lists the session policies, sorted by name.
+	Policies []Policy `json:"session-policies,omitempty"`
 }
 
 // Node is the status of one node. For an unresponsive node it holds the last known values.

@@ -8,12 +8,16 @@ import (
 	"unicode"
 )
 
-// Text renders the status for operators: the advice, a table of nodes, and recent master changes.
+// Text renders the status for operators: the advice, tables of nodes and session policies, and
+// recent master changes.
 func (c *Cluster) Text() string {
 	var b strings.Builder
 	fmt.Fprintln(&b, printable(c.Verdict.Advice))
 	if c.Verdict.Runbook != "" {
 		fmt.Fprintln(&b, "More: holdfast runbook", printable(c.Verdict.Runbook))
+	}
+	for _, w := range c.warnings() {
+		fmt.Fprintf(&b, "Warning: %s\nMore: holdfast runbook %s\n", w.Advice, w.Runbook)
 	}
 	b.WriteString("\n")
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -24,6 +28,7 @@ func (c *Cluster) Text() string {
 		fmt.Fprintln(table, strings.Join(row[:], "\t"))
 	}
 	_ = table.Flush() // a strings.Builder cannot fail
+	c.writePolicies(&b)
 	if backup := c.masterBackup(); backup != nil && backup.Restorable != 0 {
 		fmt.Fprintf(&b, "\nbackups are restorable up to %s", formatTime(backup.Restorable))
 	}

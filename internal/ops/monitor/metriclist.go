@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/sentinelapi"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // metrics lists the metrics without labels, except those that the data port's server collects.
@@ -246,6 +247,31 @@ var families = []family{
 			}
 		}
 	}},
+
+	perPolicy("holdfast_session_keys", "Number of keys that match the session policy, with or without an owner.", func(p *session.Stats) float64 { return float64(p.Keys) }),
+	perPolicy("holdfast_session_active", "Number of sessions: matching keys that have an owner, or all matching keys if the policy has no OWNER.", func(p *session.Stats) float64 { return float64(p.Sessions) }),
+	perPolicy("holdfast_session_owners", "Number of owners that have at least one session.", func(p *session.Stats) float64 { return float64(p.Owners) }),
+	perPolicy("holdfast_session_tombstones", "Number of tombstones of ended sessions.", func(p *session.Stats) float64 { return float64(p.Tombstones) }),
+	perPolicy("holdfast_session_indexing", "1 while the session policy is indexing existing keys, during which its counts are incomplete.", func(p *session.Stats) float64 { return boolValue(p.State == session.Indexing) }),
+	perPolicy("holdfast_session_writes_blocked_total", "Writes to ended sessions that a tombstone discarded.", func(p *session.Stats) float64 { return float64(p.Blocked) }),
+	perPolicy("holdfast_session_unreadable_values_total", "Values written or indexed whose owner could not be read.", func(p *session.Stats) float64 { return float64(p.Unreadable) }),
+	{"holdfast_session_ended_total", "Sessions ended, by cause: deleted, overwritten, expired, maxage, maxperowner, revoked, evicted or flushed.", []string{"policy", "cause"}, func(s *sample, send func(float64, ...string)) {
+		for i := range s.store.Sessions {
+			p := &s.store.Sessions[i]
+			for cause, n := range p.Ended {
+				send(float64(n), p.Policy.Name, session.Cause(cause).String())
+			}
+		}
+	}},
+}
+
+// perPolicy returns a family that has one value for each session policy.
+func perPolicy(name, help string, value func(p *session.Stats) float64) family {
+	return family{name, help, []string{"policy"}, func(s *sample, send func(float64, ...string)) {
+		for i := range s.store.Sessions {
+			send(value(&s.store.Sessions[i]), s.store.Sessions[i].Policy.Name)
+		}
+	}}
 }
 
 func masterGauge(name, help string, value func(m *sentinelapi.Summary) int) family {

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -90,7 +91,8 @@ type metric struct {
 	value      func(s *sample) float64
 }
 
-// family is a gauge with labels. Label values never come from clients.
+// family is a metric with labels: a counter if its name ends in "_total", and otherwise a gauge.
+// Label values never come from unprivileged clients.
 type family struct {
 	name, help string
 	labels     []string
@@ -135,8 +137,12 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(c.metrics[i], m.kind, m.value(s))
 	}
 	for i := range families {
+		kind := gauge
+		if strings.HasSuffix(families[i].name, "_total") {
+			kind = counter
+		}
 		families[i].values(s, func(v float64, labels ...string) {
-			ch <- prometheus.MustNewConstMetric(c.families[i], gauge, v, labels...)
+			ch <- prometheus.MustNewConstMetric(c.families[i], kind, v, labels...)
 		})
 	}
 }

@@ -200,6 +200,9 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 	if c.Masters == nil {
 		c.Masters = []status.Change{} // encode as [], not null
 	}
+	if len(m.cfg.Store.Policies()) > 0 { // otherwise there is no need to wait for the store's lock
+		c.Policies = status.DescribePolicies(m.storeStats().stats.Sessions)
+	}
 	c.Verdict = c.Judge()
 	m.cache.status, m.cache.at = c, m.cfg.Clock.Boot()
 	return c

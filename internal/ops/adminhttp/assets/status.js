@@ -30,6 +30,9 @@ function facts(className, ...pairs) {
 // withCode sets the quoted commands in a message as code.
 const withCode = text => text.split(/"(holdfast [^"]+)"/).map((part, i) => (i % 2 ? el('code', {}, part) : part));
 
+const withRunbook = ({ advice, runbook }) =>
+  [...withCode(advice), ' ', link(`runbook#${runbook}`, `Runbook: ${runbook.replaceAll('-', ' ')}`)];
+
 function renderNotice() {
   const c = page?.cluster;
   let notice = [];
@@ -50,11 +53,11 @@ function renderVerdict() {
   if (failure) {
     items = [[page ? `Last known status: ${page.overall.label}.` : 'No status has been received.']];
   } else if (page.problems.length) {
-    items = page.problems.map(({ advice, runbook }) =>
-      [...withCode(advice), ' ', link(`runbook#${runbook}`, `Runbook: ${runbook.replaceAll('-', ' ')}`)]);
+    items = page.problems.map(withRunbook);
   } else {
     items = [withCode(page.cluster.verdict.advice.replace(/^Healthy: /, ''))];
   }
+  if (!failure) items.push(...page.warnings.map(w => [el('strong', {}, 'Warning: '), ...withRunbook(w)]));
   byId('verdict').className = `verdict ${overall.state}`;
   fill(byId('overall'), overall.label);
   fill(byId('problems'), ...items.map(parts => el('li', {}, ...parts)));
@@ -136,6 +139,18 @@ function renderPeer({ ownership, nodes }) {
     redis ? link('guides/migrate', 'Migration guide') : link('guides/disaster-recovery', 'Disaster recovery guide'));
 }
 
+function policyCard(policy) {
+  return el('article', { className: 'card' },
+    el('header', {}, el('h2', {}, `Session policy ${policy.name}`), pill(current(page.policies[policy.name]))),
+    facts('facts',
+      ['Matching keys', integer(policy.keys)],
+      ['Sessions', integer(policy.sessions)],
+      ['Owners', integer(policy.owners)],
+      ['Tombstones', integer(policy.tombstones)],
+      ['Writes blocked', integer(policy.blocked)],
+      ['Unreadable values', integer(policy.unreadable)]));
+}
+
 function render() {
   renderNotice();
   renderVerdict();
@@ -147,6 +162,7 @@ function render() {
   renderFailovers(c);
   renderBackup(c.nodes.find(node => node.id === c.master));
   renderPeer(c);
+  fill(byId('policies'), ...(c['session-policies'] ?? []).map(policyCard));
   const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
   fill(byId('footer'), [`Reported by ${c['seen-by']}`, c.cluster && `Cluster ID ${c.cluster}`, `Time zone ${zone}`].filter(Boolean).join(' · '));
   setCluster(c);

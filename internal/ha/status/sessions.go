@@ -1,0 +1,78 @@
+package status
+
+import (
+	"fmt"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/holdfast/holdfast/store/session"
+)
+
+// Policy holds the state and counts of a session policy, named as in SESSION POLICY LIST.
+type Policy struct {
+	Name       string `json:"name"`
+	State      string `json:"state"`
+	Keys       int64  `json:"keys"`
+	Sessions   int64  `json:"sessions"`
+	Owners     int64  `json:"owners"`
+	Tombstones int64  `json:"tombstones"`
+	Blocked    int64  `json:"blocked"`
+	Unreadable int64  `json:"unreadable"`
+}
+
+// DescribePolicies converts the store's statistics.
+func DescribePolicies(stats []session.Stats) (list []Policy) {
+	for i := range stats {
+		s := &stats[i]
+		list = append(list, Policy{
+			Name: s.Policy.Name, State: s.State.String(), Keys: s.Keys, Sessions: s.Sessions, Owners: s.Owners,
+			Tombstones: s.Tombstones, Blocked: s.Blocked, Unreadable: s.Unreadable,
+		})
+	}
+	return list
+}
+
+func (p *Policy) indexing() bool { return p.State == session.Indexing.String() }
+
+// ownerless reports whether keys match the policy but none has an owner. That is never the case
+// without OWNER, because every matching key is then a session.
+func (p *Policy) ownerless() bool { return !p.indexing() && p.Keys > 0 && p.Sessions == 0 }
+
+func (p *Policy) condition() Condition {
+	switch {
+	case p.indexing():
+		return Condition{Unknown, "Indexing"}
+	case p.ownerless():
+		return Condition{Warning, "No owners"}
+	case p.Keys == 0:
+		return Condition{Off, "No matching keys"}
+	}
+	return Condition{OK, "Active"}
+}
+
+// warnings returns advice about states that may be either normal or a mistake. Warnings do not
+// affect the verdict, because procedures such as a rolling upgrade wait for a healthy cluster.
+func (c *Cluster) warnings() []Verdict {
+	list := []Verdict{}
+	for i := range c.Policies {
+		if p := &c.Policies[i]; p.ownerless() {
+			advice := fmt.Sprintf("Keys match session policy %q, but none has an owner. If users are logged in, check the policy's OWNER path.", p.Name)
+			list = append(list, Verdict{Healthy, advice, "session-owners-not-found"})
+		}
+	}
+	return list
+}
+
+// writePolicies writes a table of the session policies, if there are any.
+func (c *Cluster) writePolicies(b *strings.Builder) {
+	if len(c.Policies) == 0 {
+		return
+	}
+	table := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "\nSESSION POLICY\tSTATE\tKEYS\tSESSIONS\tOWNERS\tTOMBSTONES\tBLOCKED\tUNREADABLE")
+	for _, p := range c.Policies {
+		fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\n",
+			printable(p.Name), printable(p.State), p.Keys, p.Sessions, p.Owners, p.Tombstones, p.Blocked, p.Unreadable)
+	}
+	_ = table.Flush() // a strings.Builder cannot fail
+}

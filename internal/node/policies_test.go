@@ -1,0 +1,118 @@
+package node
+
+import (
+	"errors"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/ha/status"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// policyArgs returns the arguments of a session-policy directive or of SESSION POLICY SET.
+func policyArgs(name, prefix string) string {
+	return name + " PREFIX " + prefix + " OWNER @json/user TOMBSTONE 60"
+}
+
+func checkContains(text string, parts ...string) (err error) {
+	for _, part := range parts {
+		err = errors.Join(err, testkit.Check(strings.Contains(text, part), "%q is missing from:\n%s", part, text))
+	}
+	return err
+}
+
+// Configured session policies apply to the first write. After a restart, the cluster's changes take
+// precedence, the node adds only new policies, and CONFIG REWRITE resolves the differences.
+func TestClusterOverridesConfiguredPolicies(t *testing.T) {
+	t.Parallel()
+	expect := func(text string, parts ...string) {
+		t.Helper()
+		if err := checkContains(text, parts...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	line := func(name, prefix string) string { return "session-policy " + policyArgs(name, prefix) + "\n" }
+	path, dir, ports := filepath.Join(t.TempDir(), "holdfast.conf"), t.TempDir(), testkit.Ports(t)
+	m := &member{tb: t}
+	start := func(text string) {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		m.cfg = *confWith(t, path, "n1", ports)
+		m.cfg.Dir = dir
+		m.start()
+		testkit.Eventually(t, soon, "the first write", func() error {
+			_, err := m.do("SET", "a:1", `{"user":1}`)
+			return err
+		})
+	}
+	do := func(line string) string { return m.dial().MustDo(t, strings.Fields(line)...).String() }
+
+	initial, added := line("changed", "a:")+line("deleted", "b:"), line("new DB 3", `"d \xff"`)
+	start(initial)
+	expect(do("SESSION REVOKE changed 1"), "[:1 :0]")
+	do("SESSION POLICY SET " + policyArgs("changed", "a:") + " MAXAGE 9")
+	do("SESSION POLICY DEL deleted")
+	do("SESSION POLICY SET " + policyArgs("unsaved", "c:"))
+	m.halt()
+
+	start(initial + line("conflicting", "c:x") + added)
+	testkit.Eventually(t, soon, "the differences are logged", func() error {
+		return checkContains(m.log.String(), "policy=changed\n", "policy=deleted\n", `policy=conflicting err="the prefix overlaps`)
+	})
+	expect(do("RAFT STATUS"), `"policies-differing" $"changed conflicting deleted"`)
+	do("FLUSHALL")
+	if err := m.node.checkLeave(); err == nil || !strings.Contains(err.Error(), "(changed unsaved)") {
+		t.Errorf("leaving the cluster with unsaved policies: %v", err)
+	}
+
+	do("CONFIG REWRITE")
+	expect(do("RAFT STATUS"), `"policies-differing" $""`)
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(string(text), " MAXAGE 9\n"+added, line("unsaved", "c:"))
+	m.halt()
+}
+
+// Replicas also add their configured session policies, and all nodes report the same counts. A
+// policy that finds no owners causes a warning, but the cluster stays healthy.
+func TestNodesAddAndReportTheirPolicies(t *testing.T) {
+	t.Parallel()
+	withStableMaster(t, func(t testing.TB, times []string) {
+		all := trio(t, map[string][]string{
+			"n1": {"session-policy", policyArgs("web", "s:")},
+			"n2": {"session-policy", policyArgs("wrong", "w:")},
+			"n3": {"session-policy", "opaque PREFIX o: IDLENGTH 1 TOMBSTONE 60"},
+		}, times...)
+		c := waitMaster(t, all...).dial()
+		testkit.Eventually(t, soon, "the policies are added", func() error {
+			return checkContains(string(c.MustDo(t, "INFO").Text), "session_policies:opaque,web,wrong\r")
+		})
+		const ann, bob = `{"user":"ann"}`, `{"user":"bob"}`
+		c.MustDo(t, "MSET", "s:1", ann, "s:2", ann, "s:3", bob, "s:4", bob, "s:5", bob, "s:6", "?", "s:7", "?", "w:1", "{}", "o:1", "?")
+		c.MustDo(t, "SESSION", "REVOKE", "web", "bob")
+		c.MustDo(t, "SET", "s:3", bob)
+		for _, m := range all {
+			testkit.Eventually(t, soon, "the counts are reported", func() error {
+				page, s := m.scrape(), m.node.status.Cluster(t.Context())
+				ready, _ := m.httpGet("/readyz")
+				return errors.Join(
+					checkMetrics(page, map[string]float64{
+						"holdfast_session_keys": 4, "holdfast_session_active": 2, "holdfast_session_owners": 1,
+						"holdfast_session_tombstones": 3, "holdfast_session_indexing": 0,
+						"holdfast_session_writes_blocked_total": 1, "holdfast_session_unreadable_values_total": 2,
+					}, "web"),
+					checkMetrics(page, map[string]float64{"holdfast_session_ended_total": 3}, "revoked", "web"),
+					checkContains(strings.Join(strings.Fields(s.Text()), " "), "web ready 4 2 1 3 1 2", `"wrong", but none has an owner`),
+					testkit.Check(len(s.Overview().Warnings) == 1 && s.Verdict.Level == status.Healthy && ready == http.StatusOK,
+						"/readyz returned %d; status: %s", ready, s.Text()),
+				)
+			})
+		}
+	})
+}
