@@ -293,7 +293,7 @@ func (a *applier) evict(tx *store.Tx, keys []store.EvictedKey) {
 		}
 	}
 	if a.tracker != nil {
-		a.tracker.background(Eviction, tx.Events())
+		a.tracker.evicted(tx.Events())
 	}
 }
 
@@ -301,7 +301,7 @@ func (a *applier) maintainSessions(tx *store.Tx) {
 	tx.Begin(0)
 	tx.MaintainSessions()
 	if a.tracker != nil {
-		a.tracker.background(PolicyChange, tx.Events())
+		a.tracker.maintained(tx.Events())
 	}
 }
 

@@ -184,10 +184,8 @@ func (t *changeTracker) scriptEnded(by origin, c *command.Call, keys []command.K
 	}
 }
 
-// background records the events of work that no client requested. cause is its Change.Command.
-func (t *changeTracker) background(cause string, events []store.Event) {
-	t.markEvents(t.originOf("", cause), events)
-}
+// evicted records the events of an eviction.
+func (t *changeTracker) evicted(events []store.Event) { t.markEvents(t.originOf("", Eviction), events) }
 
 func (t *changeTracker) markEvents(by origin, events []store.Event) {
 	for _, e := range events {
@@ -234,8 +232,8 @@ func (t *changeTracker) mark(by origin, k *pastKey) {
 // spares reports whether c, whose only key is k, is no reason to withhold k.
 func (t *changeTracker) spares(by origin, c *command.Call, k *pastKey, flags command.KeyFlags, events []store.Event) bool {
 	wrote := slices.ContainsFunc(events, isWrite)
-	if wrote && k.damaged && t.isRestoreOf(c, k) {
-		k.repaired = !discarded(k, events)
+	if wrote && (k.damaged || discarded(events)) && t.isRestoreOf(c, k) {
+		k.repaired = !discarded(events)
 		return true
 	}
 	if change := t.changes[by]; change != nil && change.includes(k) {

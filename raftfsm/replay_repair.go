@@ -106,7 +106,7 @@ func (p *Repair) observe(c *command.Call, events []store.Event) bool {
 	}
 	p.logged++
 	k.sent, k.restored = false, slices.ContainsFunc(events, isWrite)
-	if discarded(k, events) {
+	if discarded(events) {
 		k.restored = false
 		p.blocked++
 	}
@@ -120,7 +120,7 @@ func (p *Repair) observe(c *command.Call, events []store.Event) bool {
 func (p *Repair) Logged() int64 { return p.logged }
 
 // Blocked returns how many of those commands succeeded, but had their key removed by a session
-// policy's tombstone or MAXPEROWNER.
+// policy's tombstone.
 func (p *Repair) Blocked() int64 { return p.blocked }
 
 // Revoked returns DEL commands for the keys that were restored although a command that requires

@@ -16,9 +16,10 @@ const PolicyChange = "SESSION|POLICY"
 // pastSessions applies the session policies to the keys as of the target time. The store's tables
 // cannot serve for this, because they lack the sessions that the mistake has removed.
 type pastSessions struct {
-	view     store.SessionView // as of the target time
-	at       int64             // the target time
-	policies session.Policies  // the policies that the restored keys are subject to
+	view      store.SessionView // as of the target time
+	at        int64             // the target time
+	policies  session.Policies  // the policies that the restored keys are subject to
+	changedBy origin            // the last change to the policies after the target time, if any
 	// byOwner is built for the first revocation. It may list a key twice, or under a former owner.
 	byOwner map[policyOwner][]*pastKey
 }
@@ -64,7 +65,7 @@ func (ps *pastSessions) index(k *pastKey) {
 func (t *changeTracker) succeeded(c *command.Call, policies session.Policies) {
 	ps := &t.sessions
 	if !slices.Equal(ps.policies, policies) {
-		ps.policies, ps.byOwner = policies, nil
+		t.policiesChanged(c.User, policies)
 	}
 	r := c.Revocation()
 	if r == nil {
@@ -84,10 +85,23 @@ func (t *changeTracker) succeeded(c *command.Call, policies session.Policies) {
 	}
 }
 
-// discarded reports whether the events show that a session policy removed k right after a RESTORE.
-func discarded(k *pastKey, events []store.Event) bool {
-	has := func(name string) bool {
-		return slices.ContainsFunc(events, func(e store.Event) bool { return e.Name == name && e.Key == k.Key })
+// policiesChanged records that user has changed the policies. If MAXAGE was raised, the keys that
+// an earlier restore wrote with the lower limit need to be written again.
+func (t *changeTracker) policiesChanged(user string, policies session.Policies) {
+	ps, before := &t.sessions, t.sessions
+	ps.policies, ps.byOwner, ps.changedBy = policies, nil, t.originOf(user, PolicyChange)
+	for _, k := range t.keys {
+		k.repaired = k.repaired && !shortened(ps.capped(*k.current()).ExpireTime, before.capped(*k.current()).ExpireTime)
 	}
-	return has("restore") && has("del")
+}
+
+// maintained attributes the events of a background scan to the command that started it, if that
+// followed the target time.
+func (t *changeTracker) maintained(events []store.Event) {
+	t.markEvents(cmp.Or(t.sessions.changedBy, t.originOf("", PolicyChange)), events)
+}
+
+// discarded reports whether the events of a RESTORE show that a tombstone removed its key.
+func discarded(events []store.Event) bool {
+	return slices.ContainsFunc(events, func(e store.Event) bool { return e.ByPolicy })
 }

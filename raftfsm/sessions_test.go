@@ -124,8 +124,8 @@ func TestRulesApplyWhileIndexing(t *testing.T) {
 	}
 }
 
-// A replicating cluster tracks sessions but keeps exactly the keys and TTLs of its source. After
-// promotion, its tombstones hold and MAXAGE counts from each session's arrival.
+// A replicating or fenced cluster tracks sessions but keeps exactly the keys and TTLs of its peer.
+// After promotion, its tombstones hold and MAXAGE counts from each session's arrival.
 func TestPoliciesAreEnforcedAfterPromotion(t *testing.T) {
 	l := newPolicyLog(t)
 	enter := func(phase ownership.Phase, version uint64) {
@@ -138,7 +138,12 @@ func TestPoliciesAreEnforcedAfterPromotion(t *testing.T) {
 		`mset s:a {"u":1} s:b {"u":1} s:c {"u":2} s:d {"u":3}`, "del s:b s:c", `set s:b {"u":1}`)...))
 	l.wantKeys("s:a, s:b, s:d")
 	l.now = 2000
-	enter(ownership.Primary, 1)
+	resync := command.Effect{Args: l.call("restore", "s:a", "0", string(command.DumpPayload(store.StringValue([]byte(`{"u":1}`)), 0)), "replace").Args}
+	l.submitArgs(command.ImportStep(2, command.Progress{}, resync))
+	enter(ownership.Fenced, 1)
+	l.do(strings.Replace(webPolicy, "60", "1", 1) + ";" + webPolicy)
+	l.wantKeys("s:a, s:b, s:d")
+	enter(ownership.Primary, 2)
 	l.do(`set s:c {"u":2}; session revoke p 3`)
 	l.apply(raftfsm.SessionsEntry(l.now))
 	l.wantKeys("s:a 61000, s:b 61000")
@@ -156,11 +161,14 @@ func newRestoreLog(t *testing.T) *policyLog {
 	return l
 }
 
-// undoing returns a replay to time 2000 that extends all TTLs by a minute.
+// undoing returns a replay to time 2000 that extends all TTLs by a minute. The mistake, if any, is
+// the given command at time 3000.
 func (l *policyLog) undoing(mistake string) *raftfsm.Replay {
-	return l.log.replayAll(l.t, l.table.ByName, raftfsm.ReplayOptions{
-		At: 2000, Later: 60_000, Mistake: func(_, cmd string, _ int64) bool { return cmd == mistake },
-	})
+	opts := raftfsm.ReplayOptions{At: 2000, Later: 60_000}
+	if mistake != "" {
+		opts.Mistake = func(_, cmd string, at int64) bool { return cmd == mistake && at == 3000 }
+	}
+	return l.log.replayAll(l.t, l.table.ByName, opts)
 }
 
 // repair undoes a mistake in the running nodes.
@@ -223,13 +231,41 @@ func TestRestoreDoesNotDisplaceNewerLogin(t *testing.T) {
 	l := newRestoreLog(t)
 	l.do(webPolicy + ` maxperowner 1; del s:a s:b; flushall; set s:d {"u":2}`)
 	l.repair("FLUSHALL")
-	l.wantKeys("s:d 63000")
+	l.wantKeys("s:c 61000, s:d 63000")
 }
 
+// Undoing a low MAXAGE includes the keys that the background scan reached later, and works even if
+// a first attempt preceded the correction of the policy.
 func TestRestoreUndoesLowMaxAge(t *testing.T) {
-	l := newRestoreLog(t)
-	l.do(strings.Replace(webPolicy, "60", "3", 1) + ";" + webPolicy)
-	l.wantKeys("s:a 4000, s:b 4000, s:c 4000")
-	l.repair(raftfsm.PolicyChange)
-	l.wantKeys("s:a 61000, s:b 61000, s:c 61000")
+	const keys = 3000
+	l := newPolicyLog(t)
+	l.do(webPolicy)
+	for i := range keys {
+		l.do(fmt.Sprintf(`set s:%d {"u":1}`, i))
+	}
+	l.now = 3000
+	l.do(strings.Replace(webPolicy, "60", "3", 1))
+	for l.now++; l.nodes[0].store.SessionMaintenanceDue(l.now); {
+		l.apply(raftfsm.SessionsEntry(l.now))
+	}
+	for _, expireTime := range []string{" 4000", " 61000"} {
+		l.repair(raftfsm.PolicyChange)
+		if got := strings.Count(l.nodes[0].expireTimes(), expireTime); got != keys {
+			t.Errorf("%d keys expire at%s, want %d", got, expireTime, keys)
+		}
+		l.do(webPolicy)
+	}
+}
+
+// A restore's own blocked write is not a logout, so a second run restores an expired session.
+func TestShiftedRestoreCanBeRepeated(t *testing.T) {
+	l := newPolicyLog(t)
+	l.do(webPolicy + `; set s:a {"u":1} pxat 2500`)
+	l.now = 3000
+	l.apply(raftfsm.TickEntry(l.now, store.ExpiredKey{Key: "s:a", ExpireTime: 2500}))
+	for _, want := range []string{"", "s:a 61000"} {
+		l.repair("")
+		l.wantKeys(want)
+		l.now += 5000
+	}
 }

@@ -56,11 +56,11 @@ func (c *client) slot(e *entry, args [][]byte) (int, error) {
 	return c.tx.slot, c.tx.slotErr
 }
 
-// slotOf returns the hash slot of a command's keys. A script that declares no keys gets slot 0,
-// because it may still access keys, and a MOVED reply for any slot leads to the master.
+// slotOf returns the hash slot of a command's keys. A script or command that may access keys
+// without naming any gets slot 0, because a MOVED reply for any slot leads to the master.
 func slotOf(e *entry, args [][]byte) (int, error) {
 	slot, err := e.spec.Slot(args)
-	if slot == command.NoSlot && e.spec.Do.Script != nil {
+	if slot == command.NoSlot && (e.spec.Do.Script != nil || e.spec.Has(command.FlagImplicitKeys)) {
 		slot = 0
 	}
 	return slot, err

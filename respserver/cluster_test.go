@@ -294,6 +294,14 @@ func TestReplicaRedirectsScripts(t *testing.T) {
 	runExchanges(t, p, []exchange{{script, "!MOVED 0 10.0.0.2:700"}, {"READONLY", "OK"}, {script, "1"}})
 }
 
+// Cluster clients send a command without keys to any node, and retry only after a redirection.
+func TestReplicaRedirectsSessionCommands(t *testing.T) {
+	w, clients := startFullStackCluster(t)
+	p := clients.dial(t)
+	w.stepDown()
+	runExchanges(t, p, []exchange{{"SESSION REVOKE web 42", "!MOVED 0 10.0.0.2:700"}, {"SESSION LIST web 42", "!MOVED 0 10.0.0.2:700"}})
+}
+
 // P8: A command that starts blocking just after the node has stepped down is also terminated.
 // Otherwise it could wait forever on a partitioned node.
 func TestClusterClientsDoNotBlockOnFormerMaster(t *testing.T) {

@@ -59,7 +59,7 @@ type fullStackState struct {
 func fullTable(tb testing.TB) *command.Table {
 	tb.Helper()
 	var t *command.Table
-	t, err := command.Join(command.DataSpecs(), command.InternalSpecs(), command.TableSpecs(func() *command.Table { return t }),
+	t, err := command.Join(command.DataSpecs(), command.SessionSpecs(), command.InternalSpecs(), command.TableSpecs(func() *command.Table { return t }),
 		respserver.ConnectionSpecs(), respserver.TransactionSpecs(), respserver.ServerSpecs(), adminapi.Commands(&adminapi.Config{}), respserver.ClusterSpecs(), respserver.SubscribeSpecs(),
 		respserver.PubSubSpecs(), command.PublishSpecs(), faultySpecs())
 	if err != nil {

@@ -213,11 +213,13 @@ func (w *Invalidator) Changed(origin int64, events []store.Event) {
 			continue
 		case store.ClassMessage, store.ClassShardMessage:
 			continue
-		// Expiry and eviction are not attributed to a client, even if its command triggered them.
-		case store.ClassExpired, store.ClassEvicted:
-			w.pending = append(w.pending, tracking.Change{Key: e.Key})
 		default:
-			w.pending = append(w.pending, tracking.Change{Key: e.Key, Origin: origin})
+			change := tracking.Change{Key: e.Key, Origin: origin}
+			// A client cannot foresee these removals, even if its own command triggered them.
+			if e.Class == store.ClassExpired || e.Class == store.ClassEvicted || e.ByPolicy {
+				change.Origin = 0
+			}
+			w.pending = append(w.pending, change)
 		}
 		flushed = false
 	}

@@ -5,11 +5,12 @@ type Class uint16
 
 // Event is a keyspace event, or a pub/sub message that is delivered in order with the events.
 type Event struct {
-	Class  Class
-	Name   string // for a message, the payload
-	DB     int
-	Key    string // for a message, the channel
-	Number uint64 // the message number, or the number of fields for EventFieldsExpired; otherwise 0
+	Class    Class
+	ByPolicy bool   // a session policy or a revocation removed the key
+	Name     string // for a message, the payload
+	DB       int
+	Key      string // for a message, the channel
+	Number   uint64 // the message number, or the number of fields for EventFieldsExpired; otherwise 0
 }
 
 // EventFieldsExpired is the name of the event for hash fields that have expired.

@@ -99,7 +99,7 @@ func (r *Reader) Ownership() *ownership.State { return r.store.sys.Ownership }
 
 // SetOwnership replaces the ownership record. The caller must not modify next afterward.
 func (tx *Tx) SetOwnership(next *ownership.State) {
-	if tx.store.sys.Ownership.Replicating() && !next.Replicating() {
+	if !tx.store.sys.Ownership.Writable() && next.Writable() {
 		tx.sessions.promoted()
 	}
 	tx.undo.saveSystem(tx.store.sys)

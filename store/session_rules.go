@@ -20,7 +20,8 @@ import (
 //
 // Writes are collected and evaluated when their command has finished, so only a command's net
 // effect counts. Expiry and eviction end a session immediately, because the same command may write
-// the key again. A cluster that replicates from a peer applies only the first two rules.
+// the key again. A cluster that rejects writes applies only the first two rules, because its keys
+// must stay equal to its peer's.
 type sessionRules struct {
 	tx      *Tx
 	pending []keyWrite
@@ -65,7 +66,7 @@ func indexed(t *session.Table, e entry) bool {
 	return t.State != session.Indexing || e.position() < t.Cursor
 }
 
-func (x *sessionRules) enforcing() bool { return !x.tx.store.sys.Ownership.Replicating() }
+func (x *sessionRules) enforcing() bool { return x.tx.store.sys.Ownership.Writable() }
 
 // save must be called before any table is changed.
 func (x *sessionRules) save() {
@@ -98,9 +99,10 @@ func (x *sessionRules) readOwner(t *session.Table, e entry) valueOwner {
 }
 
 // accessed must be called before an existing entry is changed or handed to a command. It indexes
-// the entry ahead of the scan, so that a logout leaves a tombstone as soon as the policy exists.
+// the entry ahead of the scan, so that a logout leaves a tombstone as soon as the policy exists. A
+// command that has exceeded the work limit will be undone, so its lookups read no more values.
 func (x *sessionRules) accessed(e entry) {
-	if t := x.tableFor(e); t != nil && !indexed(t, e) && e.version != x.tx.op {
+	if t := x.tableFor(e); t != nil && !indexed(t, e) && e.version != x.tx.op && x.tx.Left() >= 0 {
 		x.adopt(t, e)
 	}
 }
@@ -143,7 +145,7 @@ func (x *sessionRules) ending(e entry, cause session.Cause) {
 
 // fieldsExpired ends the session of a hash if the field with its owner has just expired.
 func (x *sessionRules) fieldsExpired(e entry) {
-	if t := x.tableFor(e); t != nil && (!e.linked || x.readOwner(t, e).kind == ownerpath.Anonymous) {
+	if t := x.tableFor(e); t != nil && (!e.linked || x.tx.Left() >= 0 && x.readOwner(t, e).kind == ownerpath.Anonymous) {
 		x.ending(e, session.Expired)
 	}
 }
@@ -170,7 +172,7 @@ func (x *sessionRules) enforce(bounded bool) {
 	for i := 0; proceed(i); i++ {
 		writes[i].began = x.evaluate(&writes[i])
 	}
-	for i := 0; proceed(i); i++ {
+	for i := 0; proceed(i) && x.since == 0; i++ { // a restored session is not a login
 		if w := &writes[i]; w.began && w.table.Policy.MaxPerOwner != 0 && x.enforcing() {
 			x.limitOwner(w.table, w.entry)
 		}
@@ -281,9 +283,7 @@ func (x *sessionRules) limitOwner(t *session.Table, e entry) {
 		return
 	}
 	live := x.dropExpired(t, t.Oldest(begun.Owner, limit+session.MaxBatch))
-	if x.since == 0 { // a login never ends its own session, but a restored one may be the oldest
-		live = slices.DeleteFunc(live, func(s session.Session) bool { return s.Key == begun.Key })
-	}
+	live = slices.DeleteFunc(live, func(s session.Session) bool { return s.Key == begun.Key })
 	excess := max(t.Count(begun.Owner)-limit, 0)
 	x.endAll(t, live[:min(len(live), excess, session.MaxBatch)], session.MaxPerOwner)
 }
@@ -313,7 +313,7 @@ func (x *sessionRules) endAll(t *session.Table, list []session.Session, cause se
 // remove deletes a key and records the event. Its cost does not depend on the length of the name.
 func (x *sessionRules) remove(t *session.Table, e entry, class Class, event string) {
 	x.tx.remove(e)
-	x.tx.events = append(x.tx.events, Event{Class: class, Name: event, DB: t.Policy.DB, Key: e.keyString()})
+	x.tx.events = append(x.tx.events, Event{Class: class, ByPolicy: true, Name: event, DB: t.Policy.DB, Key: e.keyString()})
 }
 
 // entryOf returns the entry of a session in t. It computes IDs only if keys have the same hash.
@@ -341,7 +341,7 @@ func (x *sessionRules) replaced(db int) {
 	}
 }
 
-// promoted schedules rule 4 for the sessions that arrived while the cluster was replicating.
+// promoted schedules rule 4 for all sessions when the cluster starts accepting writes.
 func (x *sessionRules) promoted() {
 	for i := range x.tx.store.sessions {
 		if t := &x.tx.store.sessions[i]; t.Policy.MaxAge != 0 {

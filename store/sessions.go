@@ -205,7 +205,8 @@ func (tx *Tx) EnforcePolicies() {
 }
 
 // BackdateSessions sets the start time (ms) of any sessions that the current command's writes so
-// far will begin. A time in the future has no effect.
+// far will begin, and exempts them from MAXPEROWNER. It does nothing if since is 0, and limits it
+// to the current time.
 func (tx *Tx) BackdateSessions(since int64) {
 	if len(tx.sessions.pending) > 0 {
 		tx.sessions.since = min(since, tx.now)

@@ -38,12 +38,12 @@ func SessionSpecs() []*Spec {
 			Do:      dryRunHandler(),
 		},
 		{
-			Name: "list", Arity: 4, Complexity: "O(log N), plus O(1) for each session returned", Syntax: "name owner",
+			Name: "list", Arity: 4, Flags: FlagImplicitKeys, Complexity: "O(log N), plus O(1) for each session returned", Syntax: "name owner",
 			Summary: "Lists up to 1,000 sessions of an owner, oldest first.", Secret: hideOwner,
 			Do: Reads(parseRevocation, listSessions),
 		},
 		{
-			Name: "revoke", Arity: -4, Complexity: "O(log N) for each session ended", Syntax: "name owner [ID id | EXCEPT id]",
+			Name: "revoke", Arity: -4, Flags: FlagImplicitKeys, Complexity: "O(log N) for each session ended", Syntax: "name owner [ID id | EXCEPT id]",
 			Summary: "Ends up to 1,000 sessions of an owner. Returns the number ended and the number remaining.", Secret: hideOwner,
 			Do: Writes(parseRevocation, revokeSessions),
 		},

@@ -164,6 +164,12 @@ func TestCostAuditOfSessionPolicies(t *testing.T) {
 	check("SESSION", "DRYRUN", "PREFIX", "", "OWNER", "@json/u")
 	a.do(t, strings.Fields("SESSION POLICY SET json PREFIX json: OWNER @json/u TOMBSTONE 1 MAXPEROWNER 1000")...)
 	check(append([]string{"MSET"}, numbered(20, "json:new%d", `{"u":1}`)...)...)
+
+	// While a policy is indexing, each lookup of an anonymous key reads its value.
+	a.do(t, "SET", "pickle:k", "\x80\x04}"+strings.Repeat("N\x94", 50_000))
+	a.do(t, "SWAPDB", "0", "1")
+	a.do(t, "SWAPDB", "0", "1")
+	check(append([]string{"EVAL", "return redis.call('exists', unpack(ARGV))", "0"}, numbered(auditElements, "pickle:k")...)...)
 }
 
 // BenchmarkSessionWrites measures a SET of 600 bytes among 100,000 sessions, and a logout followed

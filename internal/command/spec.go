@@ -60,6 +60,9 @@ const (
 	// FlagLazy marks a read that is not fast, but holds the store's lock only for a lookup because
 	// its reply is lazy (see resp.Lazy). COMMAND does not show this flag.
 	FlagLazy
+	// FlagImplicitKeys marks a command that finds its keys through an index. Replicas redirect
+	// Redis Cluster clients as if it named a key. COMMAND does not show this flag.
+	FlagImplicitKeys
 )
 
 // KeyFlags describes how a command accesses a key. The flags are named as in Redis.

@@ -255,8 +255,8 @@ func (l *liveRestore) report() (report string) {
 		report += fmt.Sprintf("Of the withheld keys, %s had to be deleted again after racing with a client's command.\n", countKeys(l.revoked))
 	}
 	if n := l.repair.Blocked(); n > 0 {
-		report += fmt.Sprintf("Session policies discarded %s because of a tombstone or MAXPEROWNER.\n"+
-			"To restore sessions that have a tombstone, rerun the command after TOMBSTONE seconds.\n", countKeys(n))
+		report += fmt.Sprintf("Session policies discarded %s because of tombstones.\n"+
+			"To restore them, rerun the command after TOMBSTONE seconds.\n", countKeys(n))
 	}
 	if l.gap != nil {
 		report += fmt.Sprintf("Skipped %s that the cluster already has.\n"+
