@@ -97,8 +97,8 @@ func (l *policyLog) wantKeys(want string) {
 
 const webPolicy = "session policy set p prefix s: owner @json/u tombstone 5 maxage 60"
 
-// While a new policy is indexing, a logout is final on both sides of the cursor, and the scan counts
-// each key once despite writes and restarts (P6).
+// While a new policy is indexing, a logout is final on both sides of the cursor, and the scan
+// counts each key once despite writes and restarts (P6).
 func TestRulesApplyWhileIndexing(t *testing.T) {
 	const keys = 3000
 	l := newPolicyLog(t)
@@ -184,8 +184,8 @@ func (l *policyLog) repair(mistake string) *raftfsm.Repair {
 	return repair
 }
 
-// Neither kind of restore brings back a revoked session, even if the mistake had already removed it,
-// or lets a session outlive MAXAGE.
+// Neither kind of restore brings back a revoked session, even if the mistake had already removed
+// it, or lets a session outlive MAXAGE.
 func TestRestoreHonorsPolicies(t *testing.T) {
 	for later, want := range map[string]string{
 		"flushall; persist s:a":                                   "s:a 61000, s:b 61000, s:c 61000",

@@ -16,7 +16,7 @@ import (
 //  3. While the tombstone is in effect, a write of the same owner or of an unreadable value removes
 //     the key.
 //  4. A session expires at most MAXAGE after it began.
-//  5. A session that begins beyond MAXPEROWNER ends the owner's oldest.
+//  5. If a new session puts its owner over MAXPEROWNER, the owner's oldest sessions are ended.
 //
 // Writes are collected and evaluated when their command has finished, so only a command's net
 // effect counts. Expiry and eviction end a session immediately, because the same command may write

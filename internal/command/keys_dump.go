@@ -22,7 +22,7 @@ func dumpSpecs() []*Spec {
 			Name: "restore", Arity: -4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0",
 			Complexity: "O(N) in the size of the value",
 			Summary: "Creates a key from a DUMP payload produced by Holdfast or Redis. " +
-				"APPEND and SINCE are Holdfast extensions: APPEND adds a stream payload to an existing stream, and SINCE sets the start time of a restored session.",
+				"APPEND and SINCE are Holdfast extensions: APPEND adds a stream payload to an existing stream, and SINCE sets the session's start time if the command begins a session.",
 			Syntax: "key ttl serialized-value [REPLACE | APPEND] [ABSTTL] [IDLETIME seconds] [FREQ frequency] [SINCE unix-time-milliseconds]",
 			Do:     restoreHandler(),
 		},

@@ -12,8 +12,9 @@ import (
 
 var errNoFile = errors.New("The server is running without a config file") //nolint:staticcheck // Redis's wording
 
-// Rewrite implements CONFIG REWRITE. In addition to the changed directives, it writes the ACL users,
-// the session policies and the cluster secret, which a node needs to rejoin after losing its disk.
+// Rewrite implements CONFIG REWRITE. In addition to the changed directives, it writes the ACL
+// users, the session policies and the cluster secret, which a node needs to rejoin after losing its
+// disk.
 func (c configCommand) Rewrite() error {
 	directives := c.Config()
 	if directives.File == "" {

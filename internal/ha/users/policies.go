@@ -57,7 +57,7 @@ func (u *Manager) logMismatchedPolicies() {
 				"resolve the conflict and run SESSION POLICY SET, or remove the directive", "policy", name, "err", cmp.Or(err, errNoRoom))
 			continue
 		}
-		u.cfg.Log.Warn("a locally configured session policy is different or deleted in the cluster, which takes precedence; "+
+		u.cfg.Log.Warn("a locally configured session policy was changed or deleted in the cluster, which takes precedence; "+
 			"run CONFIG REWRITE to update the config file, or SESSION POLICY SET to update the cluster", "policy", name)
 	}
 }

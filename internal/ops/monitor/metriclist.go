@@ -253,7 +253,7 @@ var families = []family{
 	perPolicy("holdfast_session_owners", "Number of owners that have at least one session.", func(p *session.Stats) float64 { return float64(p.Owners) }),
 	perPolicy("holdfast_session_tombstones", "Number of tombstones of ended sessions.", func(p *session.Stats) float64 { return float64(p.Tombstones) }),
 	perPolicy("holdfast_session_indexing", "1 while the session policy is indexing existing keys, during which its counts are incomplete.", func(p *session.Stats) float64 { return boolValue(p.State == session.Indexing) }),
-	perPolicy("holdfast_session_writes_blocked_total", "Writes to ended sessions that a tombstone discarded.", func(p *session.Stats) float64 { return float64(p.Blocked) }),
+	perPolicy("holdfast_session_writes_blocked_total", "Writes discarded because the session had a tombstone.", func(p *session.Stats) float64 { return float64(p.Blocked) }),
 	perPolicy("holdfast_session_unreadable_values_total", "Values written or indexed whose owner could not be read.", func(p *session.Stats) float64 { return float64(p.Unreadable) }),
 	{"holdfast_session_ended_total", "Sessions ended, by cause: deleted, overwritten, expired, maxage, maxperowner, revoked, evicted or flushed.", []string{"policy", "cause"}, func(s *sample, send func(float64, ...string)) {
 		for i := range s.store.Sessions {
