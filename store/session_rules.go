@@ -43,10 +43,10 @@ const (
 	// otherwise a visitor could hide a session by inflating it.
 	maxOwnerWork = MaxWork / 2
 
-	sessionLookupWork = 500
+	sessionLookupWork = 1500
 	sessionNameWork   = 3              // per byte of a key name, for its ID
 	sessionRecordWork = 200            // per record that is read sequentially
-	sessionChangeWork = 2 * ChangeWork // to add or remove a session or a tombstone
+	sessionChangeWork = 4 * ChangeWork // to add or remove a session or a tombstone
 	sessionTableWork  = 512            // per table saved for Undo
 )
 

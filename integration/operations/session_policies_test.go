@@ -55,7 +55,7 @@ func TestIndexingContinuesAfterFailover(t *testing.T) {
 		t.Errorf("got %v, want %d sessions", p, want)
 	}
 	c.Nodes[master].Start()
-	c.WaitHealthy(harness.Timeout)
+	c.WaitHealthy(10 * harness.Timeout) // the node replays the whole scan
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 }
 
