@@ -23,7 +23,8 @@ type modelKey struct {
 	expireTime int64
 	owner      string // "" unless the key is a session
 	since      int64
-	step       int // the step in which the session began
+	step       int    // the step in which the session began
+	scanOp     uint64 // orders the sessions that different entries of one scan found
 }
 
 // policyModel is a naive implementation of one session policy for database 0.
@@ -105,7 +106,7 @@ func (m *policyModel) sessions(owner string) (names []string) {
 		}
 	}
 	slices.SortFunc(names, func(a, b string) int {
-		return cmp.Or(m.keys[a].step-m.keys[b].step, cmp.Compare(sessionID(a), sessionID(b)))
+		return cmp.Or(m.keys[a].step-m.keys[b].step, cmp.Compare(m.keys[a].scanOp, m.keys[b].scanOp), cmp.Compare(sessionID(a), sessionID(b)))
 	})
 	return names
 }
@@ -113,12 +114,9 @@ func (m *policyModel) sessions(owner string) (names []string) {
 func (m *policyModel) maintain(scan bool) {
 	maps.DeleteFunc(m.ended, func(_ [2]string, at int64) bool { return at+1000*m.tombstone <= m.now })
 	for name, k := range m.keys {
-		if scan {
-			if k.expired(m.now) {
-				m.begin(k)
+		if expired := k.expired(m.now); scan {
+			if m.begin(k); expired {
 				m.remove(name)
-			} else {
-				m.begin(k)
 			}
 		}
 	}
@@ -196,11 +194,29 @@ func (r *policyRun) writes(form int) {
 	}
 }
 
+// maintain completes the background work. The model adopts the order of the scan, which is
+// unspecified.
+func (r *policyRun) maintain(scan bool) {
+	const tombstoneSlack = 1000
+	st := r.nodes[0].store
+	for st.SessionMaintenanceDue(r.now + tombstoneSlack) {
+		r.apply(raftfsm.SessionsEntry(r.now))
+	}
+	r.m.maintain(scan)
+	st.View(0, 0, func(view *store.Reader) {
+		for owner := range modelOwners {
+			view.EachSession(view.System().Policies[0], fmt.Append(nil, owner), func(s *session.Session, e *store.Entry) {
+				r.m.keys[e.Key()].scanOp = s.Op
+			})
+		}
+	})
+}
+
 func (r *policyRun) setPolicy(created bool) {
 	m, before := &r.m, r.m.maxAge
 	m.tombstone, m.maxAge, m.maxPerOwner = 3*r.rnd.Int64N(4), 4*r.rnd.Int64N(4), 3*r.rnd.Int64N(3)
 	r.do(fmt.Sprintf("session policy set p prefix s: owner @json/u tombstone %d maxage %d maxperowner %d", m.tombstone, m.maxAge, m.maxPerOwner))
-	m.maintain(created || m.maxAge != 0 && (before == 0 || m.maxAge < before))
+	r.maintain(created || m.maxAge != 0 && (before == 0 || m.maxAge < before))
 }
 
 func (r *policyRun) revoke() {
@@ -230,8 +246,7 @@ func (r *policyRun) expireAndEvict() {
 	for _, e := range r.apply(raftfsm.TickAndEvictionEntry(r.now, nil, evicted...)) {
 		delete([]map[string]*modelKey{r.m.keys, r.m.otherDB}[e.DB], e.Key)
 	}
-	r.apply(raftfsm.SessionsEntry(r.now))
-	r.m.maintain(false)
+	r.maintain(false)
 }
 
 func (r *policyRun) step() {
@@ -244,10 +259,9 @@ func (r *policyRun) step() {
 		clear(m.keys)
 	case n < 3:
 		r.do("swapdb 0 1")
-		r.apply(raftfsm.SessionsEntry(r.now))
 		m.forgetSessions()
 		m.keys, m.otherDB = m.otherDB, m.keys
-		m.maintain(true)
+		r.maintain(true)
 	case n < 5:
 		r.do("session policy del p")
 		m.forgetSessions()

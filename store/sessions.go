@@ -215,7 +215,7 @@ func (tx *Tx) BackdateSessions(since int64) {
 
 const (
 	// maintenanceWork is the budget of each of the two tasks of MaintainSessions.
-	maintenanceWork = 2 << 20
+	maintenanceWork = 1 << 20
 	// tombstoneSlack is how long (ms) expired tombstones accumulate before they are removed.
 	tombstoneSlack = 1000
 )
