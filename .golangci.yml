@@ -105,13 +105,13 @@ linters:
       - {path: cmd/, linters: [forbidigo], text: fmt}
       - {path: _test\.go, linters: [errcheck, funlen, gocognit, gosec, noctx, unparam]}
       # These packages are test code, although their files are not named _test.go.
-      - {path: 'internal/testkit/(clientlib|deployment|differential|harness|partition|verify|workload)/', linters: [errcheck, gosec]}
+      - {path: 'integration/internal/|internal/testkit/(deployment|differential|harness|partition|workload)/', linters: [errcheck, gosec]}
       - {path: integration/sim/, linters: [gosec]} # needs no secure random numbers, and its paths are trusted
       - {path: _test\.go, linters: [forbidigo], text: 'clock|panic|logger'}
       # Tests with real processes measure real time and poll with a deadline.
       - {path: '(integration|internal/testkit)/', linters: [forbidigo], text: 'clock|condition|logger'}
       # The testkit functions that they call use timeouts instead of contexts.
-      - {path: 'integration/(bench|sim/world)/|internal/testkit/verify/', linters: [contextcheck]}
+      - {path: 'integration/(bench|sim/world)/|integration/internal/verify/', linters: [contextcheck]}
       # Subtests that share a cluster run sequentially, in parallel with other tests.
       - {path: 'integration/', linters: [tparallel]}
 formatters:

@@ -14,9 +14,9 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
+	"github.com/holdfast/holdfast/integration/internal/clientlib"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/authority"
-	"github.com/holdfast/holdfast/internal/testkit/clientlib"
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )

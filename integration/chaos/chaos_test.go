@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/integration/internal/verify"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
-	"github.com/holdfast/holdfast/internal/testkit/verify"
 )
 
 var (

@@ -13,8 +13,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast/holdfast/integration/internal/clientlib"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/internal/testkit/clientlib"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 

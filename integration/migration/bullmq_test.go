@@ -3,7 +3,7 @@ package migration_test
 import (
 	"testing"
 
-	"github.com/holdfast/holdfast/internal/testkit/clientlib"
+	"github.com/holdfast/holdfast/integration/internal/clientlib"
 )
 
 // P1, P8: a Redis deployment that is running a BullMQ queue is migrated to the cluster as described

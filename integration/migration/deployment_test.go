@@ -15,9 +15,9 @@ import (
 	"text/template"
 	"time"
 
+	"github.com/holdfast/holdfast/integration/internal/clientlib"
 	"github.com/holdfast/holdfast/internal/security/pki"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/internal/testkit/clientlib"
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/integration/internal/clientlib"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/internal/testkit/clientlib"
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"testing"
 
+	"github.com/holdfast/holdfast/integration/internal/clientlib"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/internal/testkit/clientlib"
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )

@@ -14,11 +14,11 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/holdfast/holdfast/integration/internal/verify"
 	"github.com/holdfast/holdfast/integration/sim/kernel"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/node"
 	"github.com/holdfast/holdfast/internal/ops/backup"
-	"github.com/holdfast/holdfast/internal/testkit/verify"
 )
 
 // backupLag is how long the master may take to back up a write or to notice lost files. It saves

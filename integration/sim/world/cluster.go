@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast/holdfast/integration/internal/verify"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/internal/testkit/verify"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast/holdfast/integration/internal/verify"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/internal/testkit/verify"
 )
 
 // Time limits, from P8 in docs/consistency.md unless noted otherwise.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast/holdfast/integration/internal/verify"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/internal/testkit/verify"
 )
 
 // model is a single writer that knows the state of its keys at every cluster time. It repeats each

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/testkit/verify"
+	"github.com/holdfast/holdfast/integration/internal/verify"
 )
 
 // plan is everything that a seed determines before the run starts.

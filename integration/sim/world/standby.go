@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast/holdfast/integration/internal/verify"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/dice"
 	"github.com/holdfast/holdfast/internal/testkit/differential"
-	"github.com/holdfast/holdfast/internal/testkit/verify"
 	"github.com/holdfast/holdfast/store/ownership"
 )
 

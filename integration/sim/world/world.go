@@ -16,11 +16,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast/holdfast/integration/internal/verify"
 	"github.com/holdfast/holdfast/integration/sim/kernel"
 	"github.com/holdfast/holdfast/integration/sim/report"
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/internal/testkit/verify"
 )
 
 // Options selects a run.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/holdfasttest"
-	"github.com/holdfast/holdfast/internal/testkit/verify"
+	"github.com/holdfast/holdfast/integration/internal/verify"
 )
 
 // failingRecorder fails a test on any violation.
