@@ -14,10 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/holdfast/holdfast"
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/leak"
 )
 
 // timeout is a generous limit for operations that normally take milliseconds on an idle machine.
@@ -25,7 +24,7 @@ const timeout = 20 * time.Second
 
 func TestMain(m *testing.M) {
 	// Raft never resolves the futures of entries that were pending when it shut down.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/holdfast/holdfast/raftfsm.(*Proposer).await"))
+	leak.Main(m, "github.com/holdfast/holdfast/raftfsm.(*Proposer).await")
 }
 
 // options returns the options for a node in a temporary directory that uses e for all client ports.

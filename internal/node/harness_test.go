@@ -14,11 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/leak"
 )
 
 // soon is a generous timeout for operations that normally take milliseconds on an idle machine.
@@ -27,7 +26,7 @@ const soon = 20 * time.Second
 // TestMain fails the package if a test leaks a goroutine. It ignores goroutines that wait for an
 // entry that was still queued when Raft shut down, because Raft never resolves such entries.
 func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/holdfast/holdfast/raftfsm.(*Proposer).await"))
+	leak.Main(m, "github.com/holdfast/holdfast/raftfsm.(*Proposer).await")
 }
 
 // member is an in-process node run by a test.

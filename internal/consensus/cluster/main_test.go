@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/holdfast/holdfast/internal/testkit/leak"
 )
 
 // parallelTests is the default for -parallel. It can exceed the number of CPUs because these tests
@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	// A Raft future may never resolve when Raft shuts down (see change.commit).
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/raft.(*deferError).Error"))
+	leak.Main(m, "github.com/hashicorp/raft.(*deferError).Error")
 }
 
 // limitParallelism sets -parallel to parallelTests unless the flag was given explicitly.

@@ -15,8 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
@@ -26,13 +24,14 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/leak"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/ownership"
 )
 
 func TestMain(m *testing.M) {
 	// Raft never resolves the futures of entries that were pending when it shut down.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/holdfast/holdfast/raftfsm.(*Proposer).await"))
+	leak.Main(m, "github.com/holdfast/holdfast/raftfsm.(*Proposer).await")
 }
 
 const (
