@@ -11,8 +11,6 @@ import (
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/benbjohnson/immutable"
 )
 
 const seed = 7
@@ -322,46 +320,43 @@ func TestSortedSetMatchesModel(t *testing.T) {
 	}
 }
 
-// Earlier versions are unaffected by later changes. The model is a third-party persistent map.
+// Earlier versions are unaffected by later changes. The model is a copy of a map.
 func TestEarlierVersionsAreImmutable(t *testing.T) {
 	rnd := random(t)
 	type version struct {
 		body   Body
-		scores *immutable.SortedMap[string, float64] // by name
-		ranked *immutable.SortedMap[string, float64] // by score and name
+		scores map[string]float64
 	}
-	ranked := func(name string, score float64) string {
-		return string(binary.BigEndian.AppendUint64(nil, scoreKey(score))) + name
-	}
-	now := version{scores: immutable.NewSortedMap[string, float64](nil), ranked: immutable.NewSortedMap[string, float64](nil)}
+	now := version{scores: map[string]float64{}}
 	var all []version
 	for step := range 6000 {
 		name, score := fmt.Sprint("m", rnd.IntN(1000)), float64(rnd.IntN(100))
 		z := SortedSetOf(now.body, seed)
-		if old, known := now.scores.Get(name); known {
-			now.ranked = now.ranked.Delete(ranked(name, old))
-		}
 		if rnd.IntN(3) == 0 {
 			z.Delete([]byte(name))
-			now.scores = now.scores.Delete(name)
+			delete(now.scores, name)
 		} else {
 			z.Set(Member{[]byte(name), score})
-			now.scores, now.ranked = now.scores.Set(name, score), now.ranked.Set(ranked(name, score), score)
+			now.scores[name] = score
 		}
 		now.body = z.Body()
 		if step%100 == 0 {
-			all = append(all, now)
+			all = append(all, version{now.body, maps.Clone(now.scores)})
 		}
 	}
 	for i, v := range all {
-		z, want := SortedSetOf(v.body, seed), v.ranked.Iterator()
-		for m := range z.From(0) {
-			if key, _, more := want.Next(); !more || key != ranked(string(m.Name), m.Score) {
-				t.Fatalf("version %d has %q with score %v, want %q", i, m.Name, m.Score, key)
-			}
+		want := slices.SortedFunc(maps.Keys(v.scores), func(a, b string) int {
+			return cmp.Or(cmp.Compare(v.scores[a], v.scores[b]), cmp.Compare(a, b))
+		})
+		z := SortedSetOf(v.body, seed)
+		if z.Len() != len(want) {
+			t.Fatalf("version %d has %d members, want %d", i, z.Len(), len(want))
 		}
-		if z.Len() != v.ranked.Len() {
-			t.Fatalf("version %d has %d members, want %d", i, z.Len(), v.ranked.Len())
+		for m := range z.From(0) {
+			if len(want) == 0 || string(m.Name) != want[0] || m.Score != v.scores[want[0]] {
+				t.Fatalf("version %d has %q with score %v, want the first of %q", i, m.Name, m.Score, want)
+			}
+			want = want[1:]
 		}
 	}
 }
