@@ -2,7 +2,8 @@
 // store that is replicated with Raft.
 //
 // [Open] starts a node, and any Redis client can connect to it over TCP or through [Node.Dial]. An
-// embedded node never handles signals or exits the process.
+// embedded node never handles signals or exits the process. See integration/examples in the
+// repository for complete examples.
 //
 // This package and [github.com/holdfast/holdfast/holdfasttest], which provides in-memory servers
 // for tests, are the only supported APIs of the module. All other packages may change at any time.

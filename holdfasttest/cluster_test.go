@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast/holdfast/holdfasttest"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
@@ -18,20 +16,29 @@ import (
 // patient keeps an overloaded machine from causing elections that the tests do not expect.
 const patient = "election-timeout 750ms"
 
-// failoverClient returns a function that increments a counter through a Sentinel client and checks
-// that no earlier increment was lost.
+// failoverClient returns a function that increments a counter on the master that the Sentinel ports
+// report, without retrying, and checks that no earlier increment was lost.
 func failoverClient(t *testing.T, c *holdfasttest.Cluster) (write func()) {
 	t.Helper()
-	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: c.MasterName(), SentinelAddrs: c.SentinelAddrs()})
-	t.Cleanup(func() { client.Close() })
 	var last int64
 	return func() {
 		t.Helper()
-		n, err := client.Incr(t.Context(), "counter").Result()
-		if err != nil || n <= last {
-			t.Fatalf("INCR = %d, %v; want more than %d", n, err, last)
+		for _, addr := range c.SentinelAddrs() {
+			sentinel, err := testkit.Dial(addr, timeout)
+			if err != nil {
+				continue
+			}
+			master, _ := sentinel.Do("SENTINEL", "GET-MASTER-ADDR-BY-NAME", c.MasterName())
+			sentinel.Close()
+			if len(master.Elems) == 2 {
+				last++
+				if got := query(t, strings.Join(master.Strings(), ":"), "INCR", "counter"); got.Int() != last {
+					t.Fatalf("INCR = %v, want %d", got, last)
+				}
+				return
+			}
 		}
-		last = n
+		t.Fatal("no Sentinel port reports a master")
 	}
 }
 

@@ -2,11 +2,9 @@ package holdfasttest_test
 
 import (
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"net"
-	"os"
 	"runtime"
 	"slices"
 	"strconv"
@@ -15,25 +13,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/logging"
-	"go.uber.org/goleak"
-
 	"github.com/holdfast/holdfast"
 	"github.com/holdfast/holdfast/holdfasttest"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/leak"
 )
 
 // timeout is a generous limit for operations that normally take milliseconds.
 const timeout = time.Minute
 
 func TestMain(m *testing.M) {
-	logging.Disable()
 	// The tests mostly wait for elections, so they can outnumber the CPUs. The -parallel flag takes
 	// precedence.
 	flag.Set("test.parallel", "8")
-	goleak.VerifyTestMain(m)
+	leak.Main(m)
 }
 
 // BenchmarkStart measures starting a server, writing a key and stopping the server.
@@ -97,13 +91,13 @@ func TestStart(t *testing.T) {
 	if err := query(t, s.Addr(), "GET", "key").Err(); err == nil || !strings.HasPrefix(err.Error(), "NOAUTH") {
 		t.Errorf("GET without a password: %v", err)
 	}
-	client := redis.NewFailoverClient(&redis.FailoverOptions{
-		MasterName: s.MasterName(), SentinelAddrs: []string{s.SentinelAddr()}, Password: "secret", MaxRetries: -1,
-	})
-	defer client.Close()
-	if err := client.Set(t.Context(), "key", "value", 0).Err(); err != nil || s.MasterName() != "sessions" {
-		t.Errorf("SET on master %q: %v", s.MasterName(), err)
+	master := query(t, s.SentinelAddr(), "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "sessions").Strings()
+	if s.MasterName() != "sessions" || strings.Join(master, ":") != s.Addr() {
+		t.Errorf("master %q is at %q, want sessions at %s", s.MasterName(), master, s.Addr())
 	}
+	c := testkit.MustDial(t, s.Addr())
+	c.MustDo(t, "AUTH", "secret")
+	c.MustDo(t, "SET", "key", "value")
 }
 
 // If Start waited for an election timeout, it would take at least 10 s.
@@ -272,7 +266,7 @@ func TestMemoryIsBoundedUnderSustainedWrites(t *testing.T) {
 
 // Stopping a server leaks no goroutine, even if clients are still writing.
 func TestStopDuringWritesLeaksNothing(t *testing.T) {
-	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
+	defer leak.Check(t)()
 	for range 3 {
 		var writers sync.WaitGroup
 		failure := record(t, func(tb testing.TB) {
@@ -291,19 +285,5 @@ func TestStopDuringWritesLeaksNothing(t *testing.T) {
 		if failure != "" {
 			t.Fatal(failure)
 		}
-	}
-}
-
-func TestGuideShowsTheFailoverTest(t *testing.T) {
-	test, err := os.ReadFile("failover_test.go")
-	guide, guideErr := os.ReadFile("../docs/guides/test.md")
-	if err := errors.Join(err, guideErr); err != nil {
-		t.Fatal(err)
-	}
-	if !strings.Contains(string(guide), "```go\n"+string(test)+"```") {
-		t.Error("docs/guides/test.md does not contain failover_test.go verbatim")
-	}
-	if lines := strings.Count(string(test), "\n"); lines >= 30 {
-		t.Errorf("failover_test.go has %d lines, want fewer than 30", lines)
 	}
 }

@@ -1,4 +1,4 @@
-package holdfasttest_test
+package examples_test
 
 import (
 	"testing"
