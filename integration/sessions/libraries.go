@@ -24,7 +24,7 @@ type Library struct {
 }
 
 // Libraries lists the session libraries. Like the other lists, it follows the order in
-// docs/reference/compatibility.md.
+// docs/reference/libraries.md.
 var Libraries = []Library{
 	{Name: "connect-redis over ioredis", Version: "7.1.1", Program: "node/express.js", Args: []string{"connect-redis7", "ioredis"}},
 	{Name: "connect-redis over node-redis", Version: "7.1.1", Program: "node/express.js", Args: []string{"connect-redis7", "redis"}},
