@@ -118,4 +118,4 @@ formatters:
   enable: [gci, gofumpt]
   settings:
     gci:
-      sections: [standard, default, localmodule]
+      sections: [standard, default, prefix(github.com/holdfast/holdfast)]

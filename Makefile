@@ -11,7 +11,8 @@ export CGO_ENABLED := 0
 GO ?= go
 # Go derives the version from the Git tag or commit. VERSION= overrides it.
 BUILD = $(GO) build -trimpath -ldflags "-X github.com/holdfast/holdfast/internal/sys/buildinfo.version=$(VERSION)"
-TOOL := $(GO) tool -modfile=tools/go.mod
+# -modfile does not work in a workspace, so the tools see one module at a time.
+TOOL := GOWORK=off $(GO) tool -modfile=$(CURDIR)/tools/go.mod
 
 # Unit test packages; integration tests have separate targets.
 UNIT = $$($(GO) list ./... | grep -v '/integration')
@@ -96,8 +97,8 @@ release: ## build dist/ for the tag VERSION= and upload it to a draft GitHub rel
 ci: lint test ## run the linters and all tests, as CI does
 
 test: deps ## install test dependencies and run all tests
-	$(GO) vet ./...
-	$(GO) vet -pgo=off -tags faults,level2 ./...
+	$(GO) vet work
+	$(GO) vet -pgo=off -tags faults,level2 work
 	$(MAKE) --no-print-directory race
 	$(GO) test -short $(PLAIN)
 	$(GO) test -short -run 'NewAddress|AnyStep|BigEntries' ./internal/consensus/cluster # skipped under -race: they hit a race in raft, start processes, or copy a lot of data
@@ -113,7 +114,7 @@ test-full: deps ## do a full test run (HOLDFAST_FULL=1); takes up to 90 minutes 
 	$(WITH_ORACLES) time $(GO) test -timeout 30m $(UNIT) # includes tests skipped under -race, which take measurements or start processes
 	time $(MAKE) --no-print-directory race
 	time $(MAKE) --no-print-directory -j 2 model fuzz FUZZTIME=$(FULLFUZZ) # the model checker uses only one CPU
-	time GOOS=darwin GOARCH=arm64 $(GO) vet -pgo=off ./...
+	time GOOS=darwin GOARCH=arm64 $(GO) vet -pgo=off work
 	$(WITH_ORACLES) $(WITH_BINARY) time HOLDFAST_FULL=1 $(INTEGRATION) -timeout 40m -v ./integration/...
 
 test-newer: ## compare with Redis 7.2, Redis 8 and Valkey 9, installed with micromamba; part of test-full
@@ -134,7 +135,7 @@ model: ## check the model of imports and standby clusters with its larger bounds
 	HOLDFAST_FULL=1 $(GO) test -count=1 -timeout 30m -v -run Model ./store/ownership
 
 portable: ## vet for macOS, and test its fallbacks on this machine
-	GOOS=darwin $(GO) vet -pgo=off ./...
+	GOOS=darwin $(GO) vet -pgo=off work
 	$(GO) test -short -pgo=off -tags portable . $(PORTED)
 
 cover: ## write unit test coverage to cover.html
@@ -194,12 +195,13 @@ fmt-check: ## fail if the code is not formatted
 	@out=$$($(TOOL) golangci-lint fmt --diff ./...); if [ -n "$$out" ]; then echo "$$out"; echo 'run "make fmt"'; exit 1; fi
 
 vet: ## run go vet, with and without fault hooks
-	$(GO) vet ./...
-	$(GO) vet -pgo=off -tags faults,level2 ./...
+	$(GO) vet work
+	$(GO) vet -pgo=off -tags faults,level2 work
 
 lint: ## run golangci-lint and actionlint, pinned in tools/
 	$(TOOL) golangci-lint run ./...
-	$(GO) tool -modfile=tools/workflows.mod actionlint -shellcheck= -pyflakes= .github/workflows/*.yml
+	cd integration && $(TOOL) golangci-lint run ./...
+	GOWORK=off $(GO) tool -modfile=tools/workflows.mod actionlint -shellcheck= -pyflakes= .github/workflows/*.yml
 
 arch: ## check the import graph and the determinism rules
 	$(GO) test ./internal/archtest
@@ -212,6 +214,7 @@ docs-check: ## fail if a generated document is stale
 
 tidy-check: ## fail if go.mod is not tidy
 	$(GO) mod tidy -diff
+	$(GO) -C integration mod tidy -diff
 
 vuln: ## check dependencies for known vulnerabilities (queries vuln.go.dev)
 	$(TOOL) govulncheck ./...

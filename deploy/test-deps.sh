@@ -98,6 +98,6 @@ for lock in integration/*/*/package-lock.json; do
 done
 
 retry go mod download # all modules, because a test builds the image offline
-retry go tool -modfile=tools/packages.mod nfpm --version >/dev/null # builds nfpm
-retry go tool -modfile=tools/helm.mod helm version >/dev/null # builds helm
-retry go -C integration/sessions/go list -deps ./... >/dev/null # downloads the test applications' dependencies
+GOWORK=off retry go tool -modfile=tools/packages.mod nfpm --version >/dev/null # builds nfpm
+GOWORK=off retry go tool -modfile=tools/helm.mod helm version >/dev/null # builds helm
+GOWORK=off retry go -C integration/sessions/go list -deps ./... >/dev/null # downloads the test applications' dependencies

@@ -33,7 +33,7 @@ const (
 var helmPath = sync.OnceValues(func() ([]byte, error) {
 	cmd := exec.Command("go", "tool", "-n", "-modfile=tools/helm.mod", "helm")
 	cmd.Dir, cmd.Stderr = testkit.Root(), os.Stderr
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // as in the Makefile, to reuse its build
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off") // as in the Makefile, to reuse its build
 	return cmd.Output()
 })
 

@@ -69,7 +69,7 @@ for kind in "${kinds[@]}"; do
 			--transform="s|^|$name/|" holdfast holdfast.8.gz LICENSE README.md completions docs |
 			gzip -n >"$dir/$name.$kind"
 	else
-		nfpm=$(go tool -modfile=tools/packages.mod -n nfpm)
+		nfpm=$(GOWORK=off go tool -modfile=tools/packages.mod -n nfpm)
 		env --chdir="$stage" ARCH="${platform#*/}" VERSION="$(package_version "$2")" \
 			"$nfpm" package --config deploy/packages/nfpm.yaml --packager "$kind" --target "$dir/$name.$kind"
 	fi

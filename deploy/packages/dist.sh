@@ -8,7 +8,7 @@
 set -euo pipefail
 platforms=$1 build=("${@:2}")
 cd "$(dirname "$0")/../.."
-export CGO_ENABLED=0 GOAMD64=v1 GOARM64=v8.0 LC_ALL=C
+export CGO_ENABLED=0 GOWORK=off GOAMD64=v1 GOARM64=v8.0 LC_ALL=C
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 

@@ -29,7 +29,8 @@ var public = []string{".", "holdfasttest"}
 var testSupport = []string{"integration", "internal/testkit", "internal/archtest"}
 
 // dependencies maps each third-party module to the packages or directories that may import it.
-// Tests may import any module.
+// Tests may import any of them. Only the integration module may use others, because everything in
+// the main go.mod is also a requirement of the programs that import Holdfast.
 var dependencies = map[string][]string{
 	"filippo.io/age":                        {"internal/ops/backup"},
 	"github.com/KimMachineGun/automemlimit": {"internal/sys/memlimit"},
@@ -43,6 +44,8 @@ var dependencies = map[string][]string{
 	"github.com/klauspost/compress":         {"internal/ops/backup"},
 	"github.com/minio/minio-go/v7":          {"internal/ops/backup"},
 	"github.com/prometheus/client_golang":   {"respserver", "internal/ops", "internal/node"},
+	"github.com/prometheus/client_model":    nil,
+	"github.com/prometheus/common":          nil,
 	"github.com/spf13/cobra":                {"cmd"},
 	"github.com/spf13/pflag":                {"cmd"},
 	"github.com/tidwall/redcon":             {"internal/redis/resp"},

@@ -19,10 +19,10 @@ func isTestSupport(dir string) bool { return within(dir, testSupport) }
 func checkGraph(sources []source) []string {
 	var violations []string
 	for _, s := range sources {
-		if isTestSupport(s.dir) {
+		if within(s.dir, []string{"integration"}) {
 			continue
 		}
-		if layerOf(s.dir) < 0 {
+		if layerOf(s.dir) < 0 && !isTestSupport(s.dir) {
 			violations = append(violations, fmt.Sprintf("%s: package %s belongs to no layer", s.path, s.dir))
 			continue
 		}
@@ -37,9 +37,10 @@ func checkGraph(sources []source) []string {
 
 // checkImport returns why s must not import a package, or "" if the import is allowed.
 func checkImport(s source, imported string) string {
-	if external(imported) && !s.test {
+	test := s.test || isTestSupport(s.dir)
+	if external(imported) {
 		for dependency, importers := range dependencies {
-			if within(imported, []string{dependency}) && within(s.dir, importers) {
+			if within(imported, []string{dependency}) && (test || within(s.dir, importers)) {
 				return ""
 			}
 		}
@@ -47,7 +48,9 @@ func checkImport(s source, imported string) string {
 	}
 	rest, inModule := strings.CutPrefix(imported, module)
 	switch dir := path.Join(".", rest); {
-	case !inModule, s.test && isTestSupport(dir):
+	case inModule && within(dir, []string{"integration"}):
+		return "which is in the integration module"
+	case !inModule, isTestSupport(s.dir), test && isTestSupport(dir):
 		return ""
 	case s.test && dir == "internal/node" && strings.HasSuffix(s.tree.Name.Name, "_test"):
 		return "" // external tests may start a complete node

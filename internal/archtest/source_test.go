@@ -44,8 +44,8 @@ func (s source) builds(faults bool) bool {
 	return s.tags.Eval(func(tag string) bool { return tag != "faults" || faults })
 }
 
-// parse parses all Go files under root, regardless of build constraints. It skips nested modules,
-// testdata and node_modules.
+// parse parses all Go files under root, regardless of build constraints. It skips testdata,
+// node_modules and the modules that are not in the workspace.
 func parse(t *testing.T, root fs.FS) []source {
 	t.Helper()
 	var list []source
@@ -69,7 +69,7 @@ func parse(t *testing.T, root fs.FS) []source {
 	return list
 }
 
-// skip returns fs.SkipDir for directories that cannot contain any of this module's packages.
+// skip returns fs.SkipDir for directories that cannot contain packages of the workspace.
 func skip(root fs.FS, name string, entry fs.DirEntry) error {
 	if name == "." {
 		return nil
@@ -78,7 +78,7 @@ func skip(root fs.FS, name string, entry fs.DirEntry) error {
 	if strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_") || base == "testdata" || base == "node_modules" {
 		return fs.SkipDir
 	}
-	if _, err := fs.Stat(root, path.Join(name, "go.mod")); err == nil {
+	if _, err := fs.Stat(root, path.Join(name, "go.mod")); err == nil && name != "integration" {
 		return fs.SkipDir
 	}
 	return nil

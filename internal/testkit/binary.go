@@ -132,9 +132,8 @@ func build(tb testing.TB, s source, name string) string {
 		pgo = "-pgo=off"
 	}
 	cmd := exec.CommandContext(context.Background(), "go", "build", pgo, "-tags", s.tags, "-o", unfinished, ".") //nolint:gosec // tags come from tests
-	// The directory may belong to a separate module.
 	cmd.Dir = filepath.Join(s.root, s.dir)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off") // the module may be outside the workspace
 	if out, err := cmd.CombinedOutput(); err != nil {
 		tb.Fatalf("go build %s: %v\n%s", s.dir, err, out)
 	}
@@ -162,11 +161,11 @@ func builtDir(tb testing.TB) string {
 	return built.dir
 }
 
-// Root returns the root of the module that contains the working directory.
+// Root returns the root of the workspace that contains the working directory.
 func Root() string {
 	dir, err := os.Getwd()
 	for err == nil {
-		if _, missing := os.Stat(filepath.Join(dir, "go.mod")); missing == nil || dir == filepath.Dir(dir) {
+		if _, missing := os.Stat(filepath.Join(dir, "go.work")); missing == nil || dir == filepath.Dir(dir) {
 			break
 		}
 		dir = filepath.Dir(dir)

@@ -28,9 +28,9 @@ var ErrUnsupported = errors.New("the simulator supports only " + goRelease + " o
 
 // Build compiles the main package pkg to the file out. If patch is not empty, it names a diff in
 // Git's format that is applied to a copy of the module's source files first. Build must run inside
-// the module.
+// the workspace.
 func Build(ctx context.Context, pkg, patch, out string) error {
-	env, err := run(ctx, "", "go", "env", "GOVERSION", "GOOS", "GOROOT", "GOMOD")
+	env, err := run(ctx, "", "go", "env", "GOVERSION", "GOOS", "GOROOT", "GOWORK")
 	if err != nil {
 		return err
 	}
