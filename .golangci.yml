@@ -100,7 +100,7 @@ linters:
       # Command handlers get their context from the connection or from cobra, not from their builder.
       - {path: 'cmd/holdfast/|internal/node/(offline|instance_test)', linters: [contextcheck]}
       # The signature of apply is fixed by the Event interface.
-      - {path: store/ownership/, linters: [unparam], text: apply}
+      - {path: store/primacy/, linters: [unparam], text: apply}
       - {path: internal/sys/clock/, linters: [forbidigo]}
       - {path: cmd/, linters: [forbidigo], text: fmt}
       - {path: _test\.go, linters: [errcheck, funlen, gocognit, gosec, noctx, unparam]}

@@ -19,7 +19,7 @@ UNIT = $$($(GO) list ./... | grep -v '/integration')
 # These packages are mostly single-threaded, so the race detector finds nothing and is ten times
 # slower. Packages with some concurrency skip only their long tests (testkit.SkipIfRace).
 SERIAL = archtest|collection|command|resp|script|tracking
-PLAIN = $$($(GO) list ./... | grep -E '(holdfast|redis|internal)/($(SERIAL)|lua|raftfsm|store|store/ownership)$$')
+PLAIN = $$($(GO) list ./... | grep -E '(holdfast|redis|internal)/($(SERIAL)|lua|raftfsm|store|store/primacy)$$')
 RACED = $$($(GO) list ./... | grep -vE '/integration|(redis|internal)/($(SERIAL))$$')
 # Packages whose tests regenerate documents when given -rewrite.
 DOCUMENTED = $$(grep -rl --include='*_test.go' --exclude-dir=node_modules 'flag.Bool("rewrite"' . | xargs -n1 dirname | sort -u)
@@ -132,7 +132,7 @@ race: ## run the unit tests with the race detector, except single-threaded packa
 	CGO_ENABLED=1 $(GO) test -race -pgo=off -short -p 4 -timeout 20m $(RACED) # more packages than CPUs, because many tests wait for elections
 
 model: ## check the model of imports and standby clusters with its larger bounds
-	HOLDFAST_FULL=1 $(GO) test -count=1 -timeout 30m -v -run Model ./store/ownership
+	HOLDFAST_FULL=1 $(GO) test -count=1 -timeout 30m -v -run Model ./store/primacy
 
 portable: ## vet for macOS, and test its fallbacks on this machine
 	GOOS=darwin $(GO) vet -pgo=off work

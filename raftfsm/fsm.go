@@ -297,7 +297,7 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	f.report(f.cur.origin, events)
 	switch waiting := f.cfg.Store.WaiterCount() > 0; {
 	// Writes are disabled, so the waiters would never be served.
-	case waiting && !f.cfg.Store.Ownership().Writable():
+	case waiting && !f.cfg.Store.Primacy().Writable():
 		f.cfg.Store.Update(f.timestamp, seed, func(tx *store.Tx) { f.applier.endWaits(tx, store.WaitID{}) })
 	case waiting:
 		f.report(0, f.applier.serve(events, f.timestamp, seed))

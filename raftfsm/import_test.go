@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // importRig is a rig whose node is the master of a cluster that is importing from a Redis server.
@@ -43,17 +43,17 @@ func newImportRig(t *testing.T) *importRig {
 
 func (r *importRig) begin() {
 	r.t.Helper()
-	wantOutcomes(r.t, r.submit(r.enter(ownership.Following)), ok)
+	wantOutcomes(r.t, r.submit(r.enter(primacy.Following)), ok)
 }
 
-// enter returns the operation that changes the current ownership state to the given phase.
-func (r *importRig) enter(phase ownership.Phase) command.Request {
+// enter returns the operation that changes the current primacy state to the given phase.
+func (r *importRig) enter(phase primacy.Phase) command.Request {
 	r.t.Helper()
-	next := &ownership.State{Phase: phase, Peer: ownership.Peer{Kind: ownership.Redis, Addr: "old:6379"}}
-	if current := r.store.Ownership(); current != nil {
+	next := &primacy.State{Phase: phase, Peer: primacy.Peer{Kind: primacy.Redis, Addr: "old:6379"}}
+	if current := r.store.Primacy(); current != nil {
 		next.Version = current.Version
 	}
-	return r.request("", command.OwnershipSet(next, &store.Import{}))
+	return r.request("", command.PrimacySet(next, &store.Import{}))
 }
 
 func (r *importRig) request(user string, args [][]byte) command.Request {
@@ -106,9 +106,9 @@ func TestImportStepsApplyExactlyOnce(t *testing.T) {
 // that EXEC does not appear to succeed (P5).
 func TestFenceAbortsTransactionsInFlight(t *testing.T) {
 	r := newImportRig(t)
-	wantOutcomes(t, r.submit(r.enter(ownership.Primary)), ok)
+	wantOutcomes(t, r.submit(r.enter(primacy.Primary)), ok)
 	exec := transaction(nil, r.request("default", bytes.Fields([]byte("incr n"))))
-	wantOutcomes(t, r.submit(r.enter(ownership.Fenced), exec), ok, "-"+string(resp.ExecAborted(resp.Fenced("old:6379")))+"\r\n")
+	wantOutcomes(t, r.submit(r.enter(primacy.Fenced), exec), ok, "-"+string(resp.ExecAborted(resp.Fenced("old:6379")))+"\r\n")
 }
 
 // A transaction from the source is never rejected as too expensive, because the source has already
@@ -172,7 +172,7 @@ func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 	if r.value("kept") != "v" || r.value("prolonged") != "v" || r.value("late") != "v" {
 		t.Error("a key whose TTL the source extended is missing")
 	}
-	wantOutcomes(t, r.submit(r.enter(ownership.Primary)), ok)
+	wantOutcomes(t, r.submit(r.enter(primacy.Primary)), ok)
 	if expired, _ := r.store.Expired(nil, r.fsm.Now(), 10); len(expired) != 1 || expired[0].Key != "expiring" {
 		t.Errorf("%v are expired after the import, want only the key whose TTL was not extended", expired)
 	}
@@ -191,9 +191,9 @@ func TestOnlySourceWritesDuringImport(t *testing.T) {
 	if got[0] != follows || !strings.Contains(got[1], "READONLY") || !strings.Contains(got[2], "READONLY") || r.value("k") != "v" {
 		t.Errorf("got %q, and k is %s", got, r.value("k"))
 	}
-	wantOutcomes(t, r.submit(r.enter(ownership.Primary)), ok)
+	wantOutcomes(t, r.submit(r.enter(primacy.Primary)), ok)
 	wantOutcomes(t, r.submit(write), ok)
-	again := r.submit(r.enter(ownership.Syncing))
+	again := r.submit(r.enter(primacy.Syncing))
 	wantOutcomes(t, again, "-"+string(resp.ErrImportNotEmpty)+"\r\n")
 	r.replay(r.table)
 }
@@ -202,7 +202,7 @@ func TestOnlySourceWritesDuringImport(t *testing.T) {
 // imported elements would never be delivered to them.
 func TestImportReleasesWaiters(t *testing.T) {
 	r := newImportRig(t)
-	wantOutcomes(t, r.submit(r.enter(ownership.Primary)), ok)
+	wantOutcomes(t, r.submit(r.enter(primacy.Primary)), ok)
 	wait := call(t, r.table, "blpop q 0")
 	wait.Wait = store.WaitID{Process: 1, Seq: 1}
 	if r.submit(wait); r.store.WaiterCount() != 1 {
@@ -236,15 +236,15 @@ func TestImportRejectsCommandsAboveClusterLevel(t *testing.T) {
 	}
 }
 
-// A fenced cluster rejects all client writes, including scripts and transactions. An ownership
+// A fenced cluster rejects all client writes, including scripts and transactions. An primacy
 // change that is based on a stale version has no effect, and snapshots preserve the state (P1, P6).
 func TestFenceRejectsClientWrites(t *testing.T) {
 	r := newImportRig(t)
-	wantOutcomes(t, r.submit(r.enter(ownership.Primary)), ok)
+	wantOutcomes(t, r.submit(r.enter(primacy.Primary)), ok)
 	write, script := call(t, r.table, "set k v"), newRequest(t, r.table, "eval", "return redis.pcall('set', 'k', 'other').err", "0")
 	write.User, script.User = "app", "app"
 	wantOutcomes(t, r.submit(write), ok)
-	wantOutcomes(t, r.submit(r.enter(ownership.Fenced), r.enter(ownership.Standalone)), ok, moved)
+	wantOutcomes(t, r.submit(r.enter(primacy.Fenced), r.enter(primacy.Standalone)), ok, moved)
 	for _, reply := range outcomes(r.submit(write, script, transaction(nil, write))) {
 		if !strings.Contains(reply, "READONLY") || !strings.Contains(reply, "old:6379") {
 			t.Errorf("got %q", reply)
@@ -254,8 +254,8 @@ func TestFenceRejectsClientWrites(t *testing.T) {
 	if err := twin.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
-	if twin.fsm.Digest() != r.fsm.Digest() || *twin.store.Ownership() != *r.store.Ownership() {
-		t.Error("the restored ownership state differs")
+	if twin.fsm.Digest() != r.fsm.Digest() || *twin.store.Primacy() != *r.store.Primacy() {
+		t.Error("the restored primacy state differs")
 	}
 	r.replay(r.table)
 }
@@ -267,9 +267,9 @@ func TestStepsOfEarlierImportAreRejected(t *testing.T) {
 	wantOutcomes(t, r.submit(r.step(1, "set k v")), ok)
 	stale := r.step(2, "set k stale")
 	pipelined := r.request("", command.ImportStep(r.store.Import().Version+2, command.Progress{}, effects("set k stale")...))
-	wantOutcomes(t, r.submit(r.enter(ownership.Fenced), stale), ok, moved)
+	wantOutcomes(t, r.submit(r.enter(primacy.Fenced), stale), ok, moved)
 	wantOutcomes(t, r.submit(r.step(2, "set k fenced")), moved)
-	wantOutcomes(t, r.submit(r.enter(ownership.Syncing), stale, pipelined), ok, moved, moved)
+	wantOutcomes(t, r.submit(r.enter(primacy.Syncing), stale, pipelined), ok, moved, moved)
 	r.replay(r.table)
 }
 
@@ -292,7 +292,7 @@ func TestRestoredClusterIsFenced(t *testing.T) {
 	if err := again.restore(encoded.Bytes()); err != nil {
 		t.Fatal(err)
 	}
-	if s := again.store.Ownership(); s.Readable() || s.Peer != (ownership.Peer{}) {
+	if s := again.store.Primacy(); s.Readable() || s.Peer != (primacy.Peer{}) {
 		t.Errorf("the restored cluster has state %+v", s)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Replay reapplies a log, from the start or from a snapshot, for point-in-time recovery. It
@@ -232,7 +232,7 @@ func (r *Replay) WriteCommands(to io.Writer) (keys int64, err error) {
 func (r *Replay) Position() (index, term uint64) { return r.index, r.term }
 
 // Fenced reports whether a cluster that starts from the result of WriteSnapshot is fenced.
-func (r *Replay) Fenced() bool { return r.state.Ownership() != nil }
+func (r *Replay) Fenced() bool { return r.state.Primacy() != nil }
 
 // WriteSnapshot writes a snapshot with the selected keys. Users, settings, scripts and session
 // policies are taken from the end of the log, or from the target time if withSystem is set. To make
@@ -248,9 +248,9 @@ func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err e
 		sys.Settings, sys.Shared, sys.Users, sys.Scripts = target.Settings, target.Shared, target.Users, target.Scripts
 		sys.Policies, sessions.policies = target.Policies, target.Policies
 	}
-	if sys.Ownership != nil {
-		restored, _, _ := ownership.Step(*sys.Ownership, ownership.Restored{}) // never rejected
-		sys.Ownership, sys.Import = &restored, nil
+	if sys.Primacy != nil {
+		restored, _, _ := primacy.Step(*sys.Primacy, primacy.Restored{}) // never rejected
+		sys.Primacy, sys.Import = &restored, nil
 	}
 	built := store.New(r.fsm.databases())
 	defer built.Close()

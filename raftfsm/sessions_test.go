@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 	"github.com/holdfast/holdfast/store/session"
 )
 
@@ -128,22 +128,22 @@ func TestRulesApplyWhileIndexing(t *testing.T) {
 // After promotion, its tombstones hold and MAXAGE counts from each session's arrival.
 func TestPoliciesAreEnforcedAfterPromotion(t *testing.T) {
 	l := newPolicyLog(t)
-	enter := func(phase ownership.Phase, version uint64) {
-		next := &ownership.State{Phase: phase, Version: version, Peer: ownership.Peer{Kind: ownership.Redis, Addr: "old:6379"}}
-		l.submitArgs(command.OwnershipSet(next, &store.Import{}))
+	enter := func(phase primacy.Phase, version uint64) {
+		next := &primacy.State{Phase: phase, Version: version, Peer: primacy.Peer{Kind: primacy.Redis, Addr: "old:6379"}}
+		l.submitArgs(command.PrimacySet(next, &store.Import{}))
 	}
 	l.do(webPolicy + " maxperowner 1")
-	enter(ownership.Following, 0)
+	enter(primacy.Following, 0)
 	l.submitArgs(command.ImportStep(1, command.Progress{}, effects(
 		`mset s:a {"u":1} s:b {"u":1} s:c {"u":2} s:d {"u":3}`, "del s:b s:c", `set s:b {"u":1}`)...))
 	l.wantKeys("s:a, s:b, s:d")
 	l.now = 2000
 	resync := command.Effect{Args: l.call("restore", "s:a", "0", string(command.DumpPayload(store.StringValue([]byte(`{"u":1}`)), 0)), "replace").Args}
 	l.submitArgs(command.ImportStep(2, command.Progress{}, resync))
-	enter(ownership.Fenced, 1)
+	enter(primacy.Fenced, 1)
 	l.do(strings.Replace(webPolicy, "60", "1", 1) + ";" + webPolicy)
 	l.wantKeys("s:a, s:b, s:d")
-	enter(ownership.Primary, 2)
+	enter(primacy.Primary, 2)
 	l.do(`set s:c {"u":2}; session revoke p 3`)
 	l.apply(raftfsm.SessionsEntry(l.now))
 	l.wantKeys("s:a 61000, s:b 61000")

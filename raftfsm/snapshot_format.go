@@ -254,7 +254,7 @@ func encodeSystem(sys store.System) []byte {
 		dst = appendMember(dst, sys.Members[id])
 	}
 	dst = appendHealth(dst, sys.Health)
-	return codec.AppendBytes(codec.AppendBytes(dst, sys.Import.Encode()), sys.Ownership.Encode())
+	return codec.AppendBytes(codec.AppendBytes(dst, sys.Import.Encode()), sys.Primacy.Encode())
 }
 
 func appendDBMeta(dst []byte, db int, s store.DBMeta) []byte {

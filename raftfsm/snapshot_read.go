@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // blockReader reads a snapshot's blocks and returns only data with a valid checksum. No matter what
@@ -274,7 +274,7 @@ func (b *blockReader) readSystem(visit func(sys store.System) error) error {
 	if sys.Import, err = store.ParseImport(d.Text()); err != nil {
 		d.Fail()
 	}
-	if sys.Ownership, err = ownership.Parse(d.Text()); err != nil {
+	if sys.Primacy, err = primacy.Parse(d.Text()); err != nil {
 		d.Fail()
 	}
 	if err := d.close(blockSystem); err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // fakeMembers records the secrets it is given. All of its changes return err.
@@ -89,12 +89,12 @@ func (fakeImporter) Status(context.Context) []adminapi.Pair {
 
 // P1: During an import, clients can read, and writes fail with an explanation.
 func TestWritesAreRejectedDuringImport(t *testing.T) {
-	var state atomic.Pointer[ownership.State]
+	var state atomic.Pointer[primacy.State]
 	admin := adminapi.Config{Importer: fakeImporter{}, Peer: fakeImporter{}}
-	p := start(t, withAdmin(t, admin), func(c *respserver.Config) { c.Ownership = state.Load }).dial(t)
+	p := start(t, withAdmin(t, admin), func(c *respserver.Config) { c.Primacy = state.Load }).dial(t)
 	p.want("SET k v", "OK")
 	p.want("IMPORT START old:1", "OK, but the source is old:1")
-	state.Store(&ownership.State{Phase: ownership.Following, Peer: ownership.Peer{Kind: ownership.Redis, Addr: "old:1"}})
+	state.Store(&primacy.State{Phase: primacy.Following, Peer: primacy.Peer{Kind: primacy.Redis, Addr: "old:1"}})
 	p.want("IMPORT STATUS", "[phase following]")
 	p.want("SET k other", "!"+resp.ErrImporting.Error())
 	p.want("GET k", "v")

@@ -95,7 +95,7 @@ func (l *localState) withSlotCounts(fn func(counts []int) resp.Value) resp.Value
 	if !l.awaitReadBarrier() {
 		return errMasterDownReply
 	}
-	if err := command.CheckReadable(l.srv.ownership()); err != nil {
+	if err := command.CheckReadable(l.srv.primacy()); err != nil {
 		return resp.Err(err)
 	}
 	s, index := &l.srv.stats.slots, l.srv.cfg.Replication.Index()

@@ -112,7 +112,7 @@ var noReplID = strings.Repeat("0", 40)
 // confirmed after the request arrived.
 func (r *infoReport) replication() {
 	s := r.c.srv
-	role, leader, owned := r.c.state.reportedRole()
+	role, leader, side := r.c.state.reportedRole()
 	index, history := uint64(0), ""
 	if s.cfg.Replication != nil {
 		index, history = s.cfg.Replication.Index(), s.cfg.Replication.History()
@@ -140,8 +140,8 @@ func (r *infoReport) replication() {
 	r.line("repl_backlog_size", 0)
 	r.line("repl_backlog_first_byte_offset", 0)
 	r.line("repl_backlog_histlen", 0)
-	if !owned.Writable() { // no node reports role:master, so tools need another way to find it
-		r.line("holdfast_phase", owned.Phase.String())
+	if !side.Writable() { // no node reports role:master, so tools need another way to find it
+		r.line("holdfast_phase", side.Phase.String())
 		r.line("holdfast_leader", boolToInt(leader))
 	}
 	r.psyncReplicas()

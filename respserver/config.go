@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Config configures a Server. On the Sentinel port, Submit, Confirm, Data, Roles and the other data
@@ -67,9 +67,9 @@ type Config struct {
 	// Waiters tracks blocked commands such as BLPOP. If it is nil, such commands never block.
 	Waiters *Waiters
 
-	// Ownership returns the cluster's ownership state. It is called for every write and must be
+	// Primacy returns the cluster's primacy state. It is called for every write and must be
 	// cheap. If it is nil, the cluster has no peer.
-	Ownership func() *ownership.State
+	Primacy func() *primacy.State
 	// PeerLinkUp reports whether the master is replicating from the cluster's peer without
 	// problems. It may be nil.
 	PeerLinkUp func() bool

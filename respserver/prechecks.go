@@ -134,7 +134,7 @@ func checkReplica(c *client, e *entry, _ [][]byte) error {
 }
 
 func checkWritable(c *client, _ *entry, _ [][]byte) error {
-	return command.CheckWritable(c.srv.ownership())
+	return command.CheckWritable(c.srv.primacy())
 }
 
 // checkLevel rejects commands that are not supported by the oldest release in the cluster. If such

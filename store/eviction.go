@@ -107,7 +107,7 @@ func (s *Store) updatePressure() {
 	}
 	pressure, maxMemory := NoPressure, s.sys.Settings.MaxMemory
 	// During an import, eviction is left to the import source.
-	if maxMemory > 0 && used.total > maxMemory && !s.sys.Ownership.Replicating() {
+	if maxMemory > 0 && used.total > maxMemory && !s.sys.Primacy.Replicating() {
 		pressure = OutOfMemory
 		if p, evicts := policies[s.sys.Settings.Policy]; evicts &&
 			slices.ContainsFunc(s.dbs, func(d database) bool { return d.keys.evictable(p) > 0 }) {

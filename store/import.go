@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/holdfast/holdfast/internal/sys/codec"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Import records the progress of replication from the cluster's peer, which is a Redis deployment
@@ -90,20 +90,20 @@ func (tx *Tx) SetImport(next *Import) {
 	tx.store.sys.Import = next
 }
 
-// Ownership returns the ownership record as of the last Update, or nil if the cluster has never had
+// Primacy returns the primacy record as of the last Update, or nil if the cluster has never had
 // a peer. It is lock-free.
-func (s *Store) Ownership() *ownership.State { return s.published.ownership.Load() }
+func (s *Store) Primacy() *primacy.State { return s.published.primacy.Load() }
 
-// Ownership returns the ownership record, or nil if the cluster has never had a peer.
-func (r *Reader) Ownership() *ownership.State { return r.store.sys.Ownership }
+// Primacy returns the primacy record, or nil if the cluster has never had a peer.
+func (r *Reader) Primacy() *primacy.State { return r.store.sys.Primacy }
 
-// SetOwnership replaces the ownership record. The caller must not modify next afterward.
-func (tx *Tx) SetOwnership(next *ownership.State) {
-	if !tx.store.sys.Ownership.Writable() && next.Writable() {
+// SetPrimacy replaces the primacy record. The caller must not modify next afterward.
+func (tx *Tx) SetPrimacy(next *primacy.State) {
+	if !tx.store.sys.Primacy.Writable() && next.Writable() {
 		tx.sessions.promoted()
 	}
 	tx.undo.saveSystem(tx.store.sys)
-	tx.store.sys.Ownership = next
+	tx.store.sys.Primacy = next
 }
 
 // HasPassed reports whether a key with the given expire time (ms) has already expired. In a write
@@ -113,7 +113,7 @@ func (r *Reader) HasPassed(expireTime int64) bool { return expireTime <= r.now &
 
 // defersExpiry reports whether expired keys are kept until the import source deletes them. Reads
 // inside View still hide such keys, as on a Redis replica.
-func (r *Reader) defersExpiry() bool { return r.tx != nil && r.store.sys.Ownership.Replicating() }
+func (r *Reader) defersExpiry() bool { return r.tx != nil && r.store.sys.Primacy.Replicating() }
 
 // expired reports whether the entry or any of its fields must be treated as expired.
 func (r *Reader) expired(e entry) bool { return e.anyExpired(r.now) && !r.defersExpiry() }

@@ -112,7 +112,7 @@ func (r *Reader) handleExpired(e entry) *Entry {
 	if r.tx != nil {
 		return r.handle(r.tx.expire(r.db, e))
 	}
-	if len(r.seen.expired) < maxExpiredPerView && !r.store.sys.Ownership.Replicating() {
+	if len(r.seen.expired) < maxExpiredPerView && !r.store.sys.Primacy.Replicating() {
 		r.seen.expired = append(r.seen.expired, ExpiredKey{DB: r.db, Key: e.keyString(), ExpireTime: e.nextExpiry()})
 	}
 	if e.expired(r.now) {

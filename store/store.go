@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 	"github.com/holdfast/holdfast/store/session"
 )
 
@@ -42,13 +42,13 @@ type Store struct {
 
 // published mirrors parts of the state for lock-free readers. It is written under Store.mu.
 type published struct {
-	ops       atomic.Uint64
-	waiters   atomic.Int64
-	unloaded  atomic.Bool
-	users     atomic.Pointer[acl.Users]
-	policies  atomic.Pointer[session.Policies]
-	imported  atomic.Pointer[Import]
-	ownership atomic.Pointer[ownership.State]
+	ops      atomic.Uint64
+	waiters  atomic.Int64
+	unloaded atomic.Bool
+	users    atomic.Pointer[acl.Users]
+	policies atomic.Pointer[session.Policies]
+	imported atomic.Pointer[Import]
+	primacy  atomic.Pointer[primacy.State]
 }
 
 // viewState is shared by concurrent calls to View.
@@ -180,7 +180,7 @@ func (s *Store) Update(timestamp int64, seed uint64, fn func(tx *Tx)) []Event {
 func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) (expired []ExpiredKey, done bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if s.sys.Ownership.Replicating() {
+	if s.sys.Primacy.Replicating() {
 		return dst, true // during an import, expiration is left to the import source
 	}
 	first := int(s.views.turn.Add(1) % uint64(len(s.dbs)))

@@ -8,7 +8,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 	"github.com/holdfast/holdfast/store/session"
 )
 
@@ -32,10 +32,10 @@ type System struct {
 	Users    *acl.Users
 	Policies session.Policies
 	Scripts  *Scripts
-	// Ownership decides whether clients may write, and Import is the progress of replication from
+	// Primacy decides whether clients may write, and Import is the progress of replication from
 	// the peer. Both are nil if the cluster has never had a peer.
-	Ownership *ownership.State
-	Import    *Import
+	Primacy *primacy.State
+	Import  *Import
 }
 
 // Health is the state of a node as recorded by the master.
@@ -138,8 +138,8 @@ func (s *System) digest(seed uint64) uint64 {
 	if s.Import != nil {
 		sum += mix(xxh3.HashStringSeed(s.Import.Encode(), seed))
 	}
-	if s.Ownership != nil {
-		sum += mix(xxh3.HashStringSeed("ownership"+s.Ownership.Encode(), seed))
+	if s.Primacy != nil {
+		sum += mix(xxh3.HashStringSeed("primacy"+s.Primacy.Encode(), seed))
 	}
 	return sum
 }

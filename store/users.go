@@ -85,7 +85,7 @@ func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.U
 // the change was acknowledged. Users is lock-free.
 func (s *Store) Users() *acl.Users { return s.published.users.Load() }
 
-// setSystem makes the given system state visible to Policies, Users, Import, Ownership and
+// setSystem makes the given system state visible to Policies, Users, Import, Primacy and
 // Ops. The caller must hold the exclusive lock.
 func (p *published) setSystem(sys *System) {
 	if last := p.policies.Load(); last == nil || !slices.Equal(*last, sys.Policies) {
@@ -98,8 +98,8 @@ func (p *published) setSystem(sys *System) {
 	if current := sys.Import; p.imported.Load() != current {
 		p.imported.Store(current)
 	}
-	if current := sys.Ownership; p.ownership.Load() != current {
-		p.ownership.Store(current)
+	if current := sys.Primacy; p.primacy.Load() != current {
+		p.primacy.Store(current)
 	}
 	p.ops.Store(sys.Ops)
 }

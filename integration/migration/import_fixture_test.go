@@ -40,7 +40,7 @@ func mustDialData(t *testing.T, addr string) *testkit.Client {
 	return c
 }
 
-// queryData sends a command over a new connection, because a change of owner closes existing ones.
+// queryData sends a command over a new connection, because a change of primary closes old ones.
 func queryData(addr string, args ...string) (testkit.Reply, error) {
 	return harness.RetryIfClosed(func() (testkit.Reply, error) {
 		c, err := dialData(addr)
@@ -464,13 +464,13 @@ func (b *writeBook) awaitWrites(addr string) {
 	testkit.Eventually(b.t, harness.Timeout, addr+" acknowledges writes", func() error { return testkit.Check(count() >= want, "too few") })
 }
 
-// check waits until the owner has acknowledged more writes, stops writing, and checks that the
-// owner has each acknowledged write exactly once.
-func (b *writeBook) check(owner string) {
+// check waits until the primary has acknowledged more writes, stops writing, and checks that the
+// primary has each acknowledged write exactly once.
+func (b *writeBook) check(primary string) {
 	b.t.Helper()
-	b.awaitWrites(owner)
+	b.awaitWrites(primary)
 	b.stop()
-	checkBook(b.t, owner, bookKey, b.acknowledged)
+	checkBook(b.t, primary, bookKey, b.acknowledged)
 }
 
 // checkBook checks that a list contains all acknowledged numbers, and no number twice.

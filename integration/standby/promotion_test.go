@@ -96,7 +96,7 @@ func TestInterruptedPromotionUnfencesPrimary(t *testing.T) {
 			a, b := startSite(t, 1), startSite(t, nodes)
 			b.follow(a)
 			b.inbound.cut()
-			a.inbound.cutAfter(`"owner":true,"writable":false.*\r\n`) // the claim of a promoting standby
+			a.inbound.cutAfter(`"holds-epoch":true,"writable":false.*\r\n`) // the claim of a promoting standby
 			eventually(t, "the promotion fences the primary", func() error {
 				master := b.master()
 				done := make(chan error, 1)
@@ -356,38 +356,38 @@ func TestRandomCommandsLoseNoWrites(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
-	owner, other := startSite(t, 1), startSite(t, 1)
-	other.follow(owner)
+	primary, other := startSite(t, 1), startSite(t, 1)
+	other.follow(primary)
 	want := map[string]int64{}
 	for range harness.Pick(25, 100) {
 		for range r.IntN(8) {
 			if key := strconv.Itoa(r.IntN(10)); r.IntN(4) > 0 {
 				want[key]++
-				owner.do("INCR " + key)
+				primary.do("INCR " + key)
 			} else {
 				delete(want, key)
-				owner.do("DEL " + key)
+				primary.do("DEL " + key)
 			}
 		}
 		var reset sync.WaitGroup
-		if link, delay := owner.inbound, time.Duration(r.IntN(10_000))*time.Microsecond; r.IntN(3) == 0 {
+		if link, delay := primary.inbound, time.Duration(r.IntN(10_000))*time.Microsecond; r.IntN(3) == 0 {
 			reset.Go(func() { testkit.Pause(t.Context(), delay); link.heal() })
 		}
-		line := []string{"PROMOTE", "PROMOTE", "START " + owner.addr, "START " + owner.addr, "STOP"}[r.IntN(5)]
+		line := []string{"PROMOTE", "PROMOTE", "START " + primary.addr, "START " + primary.addr, "STOP"}[r.IntN(5)]
 		_, err := other.try("STANDBY " + line)
 		reset.Wait()
 		t.Logf("%s at %s: %v", line, other.addr, err)
 		if line == "PROMOTE" && err == nil {
-			owner, other = other, owner
+			primary, other = other, primary
 		}
 		other.expect("SET k v", "READONLY")
-		owner.waitReply("DEL k", ":0")
-		if got := owner.counters(); !maps.Equal(got, want) {
+		primary.waitReply("DEL k", ":0")
+		if got := primary.counters(); !maps.Equal(got, want) {
 			t.Fatalf("the primary has %v, want %v", got, want)
 		}
 	}
 	if other.field("phase") == "fenced" {
-		other.follow(owner)
+		other.follow(primary)
 	}
 	other.waitCurrent()
 	if got := other.counters(); !maps.Equal(got, want) {

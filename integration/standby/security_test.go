@@ -112,7 +112,7 @@ func TestHostileExchangeIsHarmless(t *testing.T) {
 	harness.Parallel(t)
 	a, b := startPair(t)
 	claim := func(cluster, peer, rest string) string {
-		return fmt.Sprintf(`{"cluster":%q,"peer":%q,"nodes":["127.0.0.1:1"],"epoch":99,"owner":true,"writable":true%s}`, cluster, peer, rest)
+		return fmt.Sprintf(`{"cluster":%q,"peer":%q,"nodes":["127.0.0.1:1"],"epoch":99,"holds-epoch":true,"writable":true%s}`, cluster, peer, rest)
 	}
 	for _, pair := range [][2]*site{{a, b}, {b, a}} {
 		s := pair[0]
@@ -128,7 +128,7 @@ func TestHostileExchangeIsHarmless(t *testing.T) {
 			}
 		}
 		s.do("STANDBY EXCHANGE " + claim("stranger", "another", ""))
-		s.do("STANDBY EXCHANGE " + claim("stranger", self, `,"owner":false,"writable":false,"joining":true`))
+		s.do("STANDBY EXCHANGE " + claim("stranger", self, `,"holds-epoch":false,"writable":false,"joining":true`))
 		if now := s.field("epoch"); now != epoch {
 			t.Errorf("the epoch changed from %s to %s", epoch, now)
 		}

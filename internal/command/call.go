@@ -127,7 +127,7 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 		// it will have its own after a restart.
 		r.Spend(max(r.Used()-used-(r.Work()-before), 0))
 	case do.Read != nil:
-		if err := c.checkReadable(r.Ownership()); err != nil {
+		if err := c.checkReadable(r.Primacy()); err != nil {
 			return resp.Err(err)
 		}
 		reply = do.Read(r, c.Args)
@@ -160,7 +160,7 @@ func (c *Call) ReadFrozen(f *store.Frozen, o Observer) (reply resp.Value) {
 	if err := c.permit(f.User(c.User), f.System().Users != nil, new(store.Meter)); err != nil {
 		return resp.Err(err)
 	}
-	if err := c.checkReadable(f.System().Ownership); err != nil {
+	if err := c.checkReadable(f.System().Primacy); err != nil {
 		return resp.Err(err)
 	}
 	return c.Spec.Do.Frozen(f, c.DB, c.Args)
@@ -198,7 +198,7 @@ func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 // checks, but earlier log entries may have fenced the cluster or used up the memory since then.
 func (c *Call) Admit(r *store.Reader) error {
 	if c.User != "" && c.Spec.IsWrite() {
-		if err := CheckWritable(r.Ownership()); err != nil {
+		if err := CheckWritable(r.Primacy()); err != nil {
 			return err
 		}
 	}

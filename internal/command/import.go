@@ -42,8 +42,8 @@ func importSpecs() []*Spec {
 		spec(importStepName, -6, "Applies commands from the import source and records the import's progress.",
 			"version offset db keys complete [db count arg [arg ...] ...]", importStep),
 		spec(importUpdateName, -3, "Replaces the import record.", "version record [db count arg [arg ...] ...]", importUpdate),
-		spec(ownershipSetName, -4, "Replaces the ownership record, which decides whether clients may write.",
-			"version record import [db count arg [arg ...] ...]", ownershipSet),
+		spec(primacySetName, -4, "Replaces the primacy record, which decides whether clients may write.",
+			"version record import [db count arg [arg ...] ...]", primacySet),
 	}
 }
 
@@ -112,7 +112,7 @@ func importUpdate(sc *ScriptContext, args [][]byte) resp.Value {
 // isCurrentImport reports whether the cluster is replicating and its import record has the given
 // version.
 func (sc *ScriptContext) isCurrentImport(version []byte) bool {
-	return sc.r.Ownership().Replicating() && string(version) == strconv.FormatUint(sc.r.Import().Version, 10)
+	return sc.r.Primacy().Replicating() && string(version) == strconv.FormatUint(sc.r.Import().Version, 10)
 }
 
 // effectsWork is the work limit for all effects of one operation. An effect that exceeds the limit

@@ -126,7 +126,7 @@ func (s *Spec) Scriptable() bool {
 	return !s.Has(FlagNoScript) && !s.PerNode && (s.Do.Route != RouteLocal || s.Do.InScript != nil)
 }
 
-func (sc *ScriptContext) checkWritable() error { return CheckWritable(sc.r.Ownership()) }
+func (sc *ScriptContext) checkWritable() error { return CheckWritable(sc.r.Primacy()) }
 
 // checkSlot returns an error if cluster mode does not allow the script to make the call c.
 func (sc *ScriptContext) checkSlot(c *Call) error {

@@ -371,7 +371,7 @@ func xsetid(tx *store.Tx, op xsetidOp) resp.Value {
 		state.MaxDeletedID = old.MaxDeletedID
 	}
 	switch {
-	case state.LastID.Less(old.MaxDeletedID) && !tx.Ownership().Replicating(): // a Redis 7.0 source allows it
+	case state.LastID.Less(old.MaxDeletedID) && !tx.Primacy().Replicating(): // a Redis 7.0 source allows it
 		return resp.Err(resp.ErrBelowMaxDeleted)
 	case s.SearchAfter(state.LastID) < s.Len():
 		return resp.Err(resp.ErrBelowTop)

@@ -255,7 +255,7 @@ func waitMaster(tb testing.TB, all ...*member) *member {
 // checkSentinels returns an error unless every Sentinel port reports the given master. The Sentinel
 // ports of a cluster that rejects writes report no master, so they are not checked.
 func checkSentinels(master *member, all []*member) error {
-	if !master.node.state.Ownership().Writable() {
+	if !master.node.state.Primacy().Writable() {
 		return nil
 	}
 	for _, m := range all {

@@ -39,7 +39,7 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Node holds all components of a running node. It is not used outside this package.
@@ -72,7 +72,7 @@ type Node struct {
 
 	// The replicated state, and the components that modify or observe it.
 	state       *store.Store
-	ownership   *ownership.State // the last state seen by followOwnership
+	primacy     *primacy.State // the last state seen by followPrimacy
 	fsm         *raftfsm.FSM
 	proposer    *raftfsm.Proposer
 	raft        *cluster.Node

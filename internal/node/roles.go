@@ -30,7 +30,7 @@ func (n *Node) openUsers(table *command.Table, configured users.Configured) {
 func (n *Node) openDiscovery() {
 	n.discovery = discovery.NewSource(discovery.Config{
 		Settings: n.settings, Clock: n.clock, Members: n.members, Options: n.options, Raft: n.raft,
-		State: n.roles.State, Applied: n.fsm.Applied, Ownership: n.state.Ownership,
+		State: n.roles.State, Applied: n.fsm.Applied, Primacy: n.state.Primacy,
 		Failover: func() error { return n.handovers.SentinelFailover() },
 	})
 	n.cluster.Source = n.discovery

@@ -151,7 +151,7 @@ func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self res
 		Latency:     n.latency,
 		Waiters:     n.waits,
 		Shutdown:    n.stopper.shutdown,
-		Ownership:   n.state.Ownership,
+		Primacy:     n.state.Primacy,
 		PeerLinkUp:  n.status.PeerLinkUp,
 		Outage:      n.status.Outage,
 		CheckMemory: n.memory.Refusal,

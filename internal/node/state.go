@@ -230,7 +230,7 @@ func (n *Node) Applied(u raftfsm.Update) {
 		n.closeTracking() // disconnect the clients that connected during the restore
 		wake.Notify(n.restored)
 	}
-	n.followOwnership()
+	n.followPrimacy()
 	if !u.SystemChanged {
 		return
 	}
@@ -244,16 +244,16 @@ func (n *Node) Applied(u raftfsm.Update) {
 	n.roles.Notify()
 }
 
-// followOwnership reacts to a change of the ownership state. It runs on the state machine's
+// followPrimacy reacts to a change of the primacy state. It runs on the state machine's
 // goroutine, so it sees every change and never disconnects a client that connected much later.
-func (n *Node) followOwnership() {
-	prev, cur := n.ownership, n.state.Ownership()
+func (n *Node) followPrimacy() {
+	prev, cur := n.primacy, n.state.Primacy()
 	if prev == cur {
 		return
 	}
-	n.ownership = cur
+	n.primacy = cur
 	if n.data != nil { // nil during startup
-		n.data.OwnershipChanged(prev, cur)
+		n.data.PrimacyChanged(prev, cur)
 	}
 	n.roles.Notify()
 }

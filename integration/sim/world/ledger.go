@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 const ledgerLists = 8
@@ -119,7 +119,7 @@ func (l *ledger) read(s *server) {
 		return
 	}
 	before, after := parseStandbyStatus(replies[0].Strings()), parseStandbyStatus(replies[2].Strings())
-	if before.in(ownership.Fenced, ownership.Syncing) && before["phase"] == after["phase"] && before["epoch"] == after["epoch"] {
+	if before.in(primacy.Fenced, primacy.Syncing) && before["phase"] == after["phase"] && before["epoch"] == after["epoch"] {
 		l.Count("check: read from a fenced or syncing cluster")
 		if replies[1].Err() == nil {
 			l.Violation("standby", fmt.Sprintf("%s served a read in phase %s", s.ID, before["phase"]))
@@ -139,7 +139,7 @@ func (l *ledger) acceptLoss(c *cluster, since time.Time) {
 	l.losses = append(l.losses, loss)
 	go func() {
 		for ; !loss.ended; time.Sleep(200 * time.Millisecond) {
-			if st := peer.standbyStatus(); st.in(ownership.Primary) && st["confirmed"] == "yes" {
+			if st := peer.standbyStatus(); st.in(primacy.Primary) && st["confirmed"] == "yes" {
 				break
 			}
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/dice"
 	"github.com/holdfast/holdfast/internal/testkit/differential"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // standbyScenario is a standby pair with planned promotions, which clients see as one cluster.
@@ -107,8 +107,8 @@ func parseStandbyStatus(fields []string) standbyStatus {
 	return st
 }
 
-func (st standbyStatus) in(phases ...ownership.Phase) bool {
-	return slices.ContainsFunc(phases, func(p ownership.Phase) bool { return st["phase"] == p.String() })
+func (st standbyStatus) in(phases ...primacy.Phase) bool {
+	return slices.ContainsFunc(phases, func(p primacy.Phase) bool { return st["phase"] == p.String() })
 }
 
 // standbyStatus asks the master, and returns no fields if that fails.
@@ -129,7 +129,7 @@ func (p *pair) follow(c *cluster) error {
 		from = append(from, n.Data)
 	}
 	err := c.admin("STANDBY", "START", strings.Join(from, ","))
-	if err != nil && strings.Contains(err.Error(), ownership.ErrUnreplicated.Error()) && p.ledger.mayLose(c) {
+	if err != nil && strings.Contains(err.Error(), primacy.ErrUnreplicated.Error()) && p.ledger.mayLose(c) {
 		p.Count("path: old primary's data discarded")
 		return c.admin("STANDBY", "START", strings.Join(from, ","), "DISCARD")
 	}
@@ -165,7 +165,7 @@ func (p *pair) repair() error {
 	if !p.primary.hasAddress(status[p.standby]["peer"]) && !p.standby.hasAddress(status[p.primary]["peer"]) {
 		// Each cluster may have replaced all its nodes without the other one learning of it.
 		follower := p.standby
-		if status[follower].in(ownership.Primary) { // it has been promoted
+		if status[follower].in(primacy.Primary) { // it has been promoted
 			follower = p.primary
 		}
 		return errors.Join(errors.New("the clusters do not know each other's addresses"), p.follow(follower))
@@ -173,13 +173,13 @@ func (p *pair) repair() error {
 	var err error
 	for _, c := range p.clusters {
 		switch own, peer := status[c], status[p.peerOf(c)]; {
-		case own.in(ownership.Primary) && peer.in(ownership.Following) && own["epoch"] == peer["epoch"] &&
+		case own.in(primacy.Primary) && peer.in(primacy.Following) && own["epoch"] == peer["epoch"] &&
 			own["confirmed"] == "yes" && peer["confirmed"] == "yes":
 			p.primary, p.standby = c, p.peerOf(c)
 			return nil
-		case own.in(ownership.Fenced) && peer.in(ownership.Primary):
+		case own.in(primacy.Fenced) && peer.in(primacy.Primary):
 			err = p.follow(c)
-		case own.in(ownership.Fenced) && peer.in(ownership.Following):
+		case own.in(primacy.Fenced) && peer.in(primacy.Following):
 			err = c.admin("STANDBY", "UNFENCE")
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/integration/sim/kernel"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 const (
@@ -129,7 +129,7 @@ func (p *pair) interrupt(f *injection) (undo func()) {
 	go func() {
 		undo := func() {}
 		defer func() { result <- undo }()
-		for end := clock.Mono() + time.Second; !c.standbyStatus().in(ownership.Promoting); time.Sleep(2 * time.Millisecond) {
+		for end := clock.Mono() + time.Second; !c.standbyStatus().in(primacy.Promoting); time.Sleep(2 * time.Millisecond) {
 			if clock.Mono() > end {
 				return
 			}

@@ -26,7 +26,7 @@ type Standby interface {
 
 // Peer is the cluster's relationship to its peer, whether that is Redis or another cluster.
 type Peer interface {
-	// Status reports the ownership state and the progress of replication.
+	// Status reports the primacy state and the progress of replication.
 	Status(ctx context.Context) []Pair
 	// Fence makes the cluster reject reads and writes.
 	Fence(ctx context.Context) error
@@ -56,7 +56,7 @@ func (a api) standbySpec() *command.Spec {
 			a.change(func(ctx context.Context, _ [][]byte) (string, error) { return "", a.cfg.Peer.Fence(ctx) }))),
 		durable(stateSpec("unfence", -2, "[ACCEPTLOSS]", "Undoes STANDBY FENCE, or releases a fenced cluster that has no peer.",
 			a.withOptions("ACCEPTLOSS", func(ctx context.Context, o Options) (string, error) { return "", a.cfg.Peer.Unfence(ctx, o) }))),
-		durable(stateSpec("exchange", 3, "message", "Exchanges ownership claims between the clusters of a pair. For internal use.", a.exchange)),
+		durable(stateSpec("exchange", 3, "message", "Exchanges epochs and roles between the clusters of a pair. For internal use.", a.exchange)),
 	)
 }
 

@@ -66,7 +66,7 @@ func (s *ClusterSource) describe(v *cluster.View) clusterapi.View {
 			node.BusPort, node.Down = portOf(p.Addr), !p.Contact
 			node.Offset, node.Seen = p.Applied, view.At-p.Age.Milliseconds()
 		}
-		if id == v.Leader && cfg.Ownership().Writable() {
+		if id == v.Leader && cfg.Primacy().Writable() {
 			view.Master = m.RunID
 		}
 		view.Nodes = append(view.Nodes, node)

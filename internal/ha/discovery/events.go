@@ -165,7 +165,7 @@ func (e *Events) Run(ctx context.Context, src *Source) error {
 			continue
 		}
 		// A node that is catching up may be replaying a state that ended long ago.
-		if state := src.cfg.Ownership(); v.Ready && !state.Writable() {
+		if state := src.cfg.Primacy(); v.Ready && !state.Writable() {
 			e.suspend(state.Peer.Addr)
 			continue
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // fixture holds the discovery components of node n1 in a three-node cluster. Tests supply the
@@ -57,7 +57,7 @@ func newFixture(t *testing.T, masterNames ...string) *fixture {
 	n.source = NewSource(Config{
 		Settings: settings, Clock: n.clock, Members: n.members, Options: NewOptions(settings, n.hub), Raft: n,
 		State: func() *failover.State { return &n.state }, Applied: func() uint64 { return 0 },
-		Ownership: func() *ownership.State { return nil },
+		Primacy: func() *primacy.State { return nil },
 	})
 	return n
 }

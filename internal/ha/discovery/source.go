@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/sentinelapi"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Cluster is the part of the Raft node that a Source uses.
@@ -35,8 +35,8 @@ type Config struct {
 	State    func() *failover.State // the node's current role
 	Applied  func() uint64          // the last applied log index
 	Failover func() error           // implements SENTINEL FAILOVER
-	// Ownership returns the cluster's ownership state. No master is reported unless it is writable.
-	Ownership func() *ownership.State
+	// Primacy returns the cluster's primacy state. No master is reported unless it is writable.
+	Primacy func() *primacy.State
 }
 
 // Source provides the cluster state that the Sentinel port reports. It is safe for concurrent use.
@@ -159,7 +159,7 @@ func (s *Source) Describe(v *cluster.View) sentinelapi.View {
 	if last := s.cfg.State(); !view.MasterKnown && last.LastMaster != "" {
 		view.Master, view.MasterGone = last.LastMaster, (s.cfg.Clock.Boot() - last.LastReported).Milliseconds()
 	}
-	if !s.cfg.Ownership().Writable() {
+	if !s.cfg.Primacy().Writable() {
 		view.Master, view.MasterKnown, view.Passive = "", false, true
 	}
 	for _, id := range v.Voters {

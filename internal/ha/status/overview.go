@@ -65,7 +65,7 @@ func (c *Cluster) problems() []Verdict {
 		return list
 	}
 	for _, s := range checks {
-		v := Verdict{s.level, s.advise(c), cmp.Or(s.section, c.Ownership.section())}
+		v := Verdict{s.level, s.advise(c), cmp.Or(s.section, c.Primacy.section())}
 		listed := slices.ContainsFunc(list, func(o Verdict) bool { return o.Advice == v.Advice || o.Runbook == v.Runbook })
 		if v.Advice != "" && !listed {
 			list = append(list, v)
@@ -140,26 +140,26 @@ func (c *Cluster) backupCondition() Condition {
 }
 
 func (c *Cluster) peerCondition() Condition {
-	o := c.Ownership
+	p := c.Primacy
 	switch {
 	case fenced(c) != "":
 		return Condition{Critical, "Fenced"}
-	case changingOwner(c) != "":
+	case changingPrimary(c) != "":
 		return Condition{Critical, "Switching over"}
 	case !c.masterReported():
 		return unknown
-	case o == nil || o.Peer.Kind == "":
+	case p == nil || p.Peer.Kind == "":
 		return notConfigured
-	case o.Halted != "":
+	case p.Halted != "":
 		return Condition{Warning, "Halted"}
-	case o.HasProblem() || len(o.Findings) > 0:
+	case p.HasProblem() || len(p.Findings) > 0:
 		return Condition{Warning, "Needs attention"}
 	case lagging(c) != "":
 		return Condition{Warning, "Lagging"}
 	case copying(c) != "":
 		return Condition{Warning, "Full sync"}
-	case o.Behind != nil:
+	case p.Behind != nil:
 		return Condition{OK, "Replicating"}
 	}
-	return Condition{OK, o.pick("Cut over", "Primary")}
+	return Condition{OK, p.pick("Cut over", "Primary")}
 }

@@ -11,8 +11,8 @@ import (
 func TestOverview(t *testing.T) {
 	const healthy, off = "{ok Healthy}", "{off Not configured}"
 	const unknown, down = "{unknown Unknown}", "{critical Unreachable}"
-	standby := func(behind int64) *status.Ownership {
-		return &status.Ownership{Phase: "following", Behind: &behind, Peer: status.Peer{Kind: status.PeerCluster}}
+	standby := func(behind int64) *status.Primacy {
+		return &status.Primacy{Phase: "following", Behind: &behind, Peer: status.Peer{Kind: status.PeerCluster}}
 	}
 	for _, s := range []struct {
 		name     string
@@ -21,11 +21,11 @@ func TestOverview(t *testing.T) {
 		want     [6]string // overall, n1, n2, n3, backup, peer
 	}{
 		{"healthy standby with backups", func(c *status.Cluster) {
-			c.Ownership, c.Nodes[2].Health.Backup = standby(5), &status.Backup{Restorable: 1}
+			c.Primacy, c.Nodes[2].Health.Backup = standby(5), &status.Backup{Restorable: 1}
 		}, 0, [6]string{healthy, healthy, healthy, healthy, "{ok Up to date}", "{ok Replicating}"}},
 		{"several problems", func(c *status.Cluster) {
 			markDown(c, 5000, 2)
-			c.Ownership, c.Nodes[0].Health.Low, c.Nodes[2].Health.Backup = standby(60_000), true, &status.Backup{Failing: true}
+			c.Primacy, c.Nodes[0].Health.Low, c.Nodes[2].Health.Backup = standby(60_000), true, &status.Backup{Failing: true}
 		}, 4, [6]string{"{warning Degraded}", "{warning Low disk space}", down, healthy, "{critical Failing}", "{warning Lagging}"}},
 		{"disk full is one problem", func(c *status.Cluster) {
 			c.Nodes[2].Health.Low, c.Nodes[2].Health.Refuses = true, status.RefusesWrites
@@ -34,7 +34,7 @@ func TestOverview(t *testing.T) {
 			c.Nodes[1].Unchecked = true
 		}, 1, [6]string{"{warning Degraded}", healthy, unknown, healthy, off, off}},
 		{"master did not report", func(c *status.Cluster) {
-			c.Ownership, c.MasterUnchecked, c.Nodes[2].Unchecked = standby(5), true, true
+			c.Primacy, c.MasterUnchecked, c.Nodes[2].Unchecked = standby(5), true, true
 		}, 1, [6]string{"{warning Degraded}", healthy, healthy, unknown, unknown, unknown}},
 		{"no quorum", func(c *status.Cluster) {
 			markDown(c, 5000, 2, 3)

@@ -22,9 +22,9 @@ type Cluster struct {
 	Nodes []Node `json:"nodes"`
 	// Masters lists the recent master changes, newest first.
 	Masters []Change `json:"masters"`
-	// Ownership describes the cluster's role in an import or a standby pair. It is nil if the
+	// Primacy describes the cluster's role in an import or a standby pair. It is nil if the
 	// cluster has never been in either.
-	Ownership *Ownership `json:"ownership"`
+	Primacy *Primacy `json:"primacy"`
 	// MasterUnchecked is set if the master did not answer the status query, so that the problems
 	// that only it can detect are unknown.
 	MasterUnchecked bool `json:"master-unchecked,omitempty"`

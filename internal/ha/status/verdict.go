@@ -52,7 +52,7 @@ var checks = []struct {
 	{NoService, "no-master", noMaster},
 	{NoService, "mtu-mismatch", writesStalled},
 	{NoService, peerSection, fenced},
-	{NoService, peerSection, changingOwner},
+	{NoService, peerSection, changingPrimary},
 	{NoService, "disk-full", diskRejection},
 	{NoService, "out-of-memory", memoryRejection},
 	{NoService, "writes-paused", clientPause},
@@ -82,7 +82,7 @@ var checks = []struct {
 func (c *Cluster) Judge() Verdict {
 	for _, s := range checks {
 		if advice := s.advise(c); advice != "" {
-			return Verdict{s.level, c.noteEphemeral(advice), cmp.Or(s.section, c.Ownership.section())}
+			return Verdict{s.level, c.noteEphemeral(advice), cmp.Or(s.section, c.Primacy.section())}
 		}
 	}
 	return Verdict{Level: Healthy, Advice: c.noteEphemeral(c.healthyAdvice())}

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // A Redis master rejects writes while it has fewer replicas than min-replicas-to-write, so the
@@ -32,7 +32,7 @@ func (m *Importer) fenceLag() string {
 	return strconv.Itoa(base + int(crc32.ChecksumIEEE([]byte(m.cfg.Cluster.ID()))%base))
 }
 
-// redisServer is an element of ownership.Peer.Servers: a server that a cutover fences, and the
+// redisServer is an element of primacy.Peer.Servers: a server that a cutover fences, and the
 // settings to restore when the fence is lifted.
 type redisServer struct{ addr, replicas, lag string }
 
@@ -41,7 +41,7 @@ func unfencedServer(addr string) redisServer { return redisServer{addr, "0", "10
 
 func (s redisServer) String() string { return s.addr + "," + s.replicas + "," + s.lag }
 
-func serversOf(peer ownership.Peer) (list []redisServer) {
+func serversOf(peer primacy.Peer) (list []redisServer) {
 	for _, text := range peer.Servers.Elements() {
 		if f := strings.Split(text, ","); len(f) == 3 {
 			list = append(list, redisServer{f[0], f[1], f[2]})
@@ -50,7 +50,7 @@ func serversOf(peer ownership.Peer) (list []redisServer) {
 	return list
 }
 
-func isServer(peer ownership.Peer, addr string) bool {
+func isServer(peer primacy.Peer, addr string) bool {
 	return slices.ContainsFunc(serversOf(peer), func(s redisServer) bool { return s.addr == addr })
 }
 
@@ -61,9 +61,9 @@ type heldServer struct {
 }
 
 // execute executes actions in order, and stops at the first one that fails on the master.
-func (r *redisContact) execute(ctx context.Context, s *ownership.State, actions []ownership.Action) error {
+func (r *redisContact) execute(ctx context.Context, s *primacy.State, actions []primacy.Action) error {
 	for _, a := range actions {
-		if a != ownership.Redirect && a != ownership.Advertise && r.held == nil {
+		if a != primacy.Redirect && a != primacy.Advertise && r.held == nil {
 			if err := r.hold(ctx, s); err != nil {
 				return err
 			}
@@ -72,38 +72,38 @@ func (r *redisContact) execute(ctx context.Context, s *ownership.State, actions 
 			return err
 		}
 	}
-	// A replica or a Sentinel that is down must not block a change of owner. It only delays the
+	// A replica or a Sentinel that is down must not block a change of primary. It only delays the
 	// last step, because the cluster has to remember the server until its fence is lifted.
-	if !slices.Contains(actions, ownership.UnfenceRedis) {
+	if !slices.Contains(actions, primacy.UnfenceRedis) {
 		return nil
 	}
 	return errors.Join(r.incomplete...)
 }
 
-func (r *redisContact) executeOne(ctx context.Context, s *ownership.State, a ownership.Action) error {
-	if a != ownership.Drain && a != ownership.Reverse { // these take as long as they make progress
+func (r *redisContact) executeOne(ctx context.Context, s *primacy.State, a primacy.Action) error {
+	if a != primacy.Drain && a != primacy.Reverse { // these take as long as they make progress
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, adminTimeout)
 		defer cancel()
 	}
 	switch a {
-	case ownership.Drain:
+	case primacy.Drain:
 		return r.drain(ctx, s)
-	case ownership.WriteEpoch:
+	case primacy.WriteEpoch:
 		return r.writeEpoch(ctx, s)
-	case ownership.FenceRedis:
+	case primacy.FenceRedis:
 		return r.fence(ctx, s)
-	case ownership.CheckEpoch:
+	case primacy.CheckEpoch:
 		return r.checkEpoch(ctx, s)
-	case ownership.UnfenceRedis:
+	case primacy.UnfenceRedis:
 		return r.unfence(ctx, s)
-	case ownership.Reverse:
+	case primacy.Reverse:
 		return r.reverse(ctx, s)
-	case ownership.Detach:
+	case primacy.Detach:
 		return r.detach(ctx)
-	case ownership.Redirect, ownership.Advertise:
+	case primacy.Redirect, primacy.Advertise:
 		return r.redirect(ctx, s, a)
-	case ownership.Disconnect:
+	case primacy.Disconnect:
 		return r.disconnect(ctx, s)
 	}
 	return nil
@@ -112,7 +112,7 @@ func (r *redisContact) executeOne(ctx context.Context, s *ownership.State, a own
 // hold opens a connection to the master, followed by one to each other server that can be reached.
 // It closes the connections that earlier masters of this cluster have held, and then confirms that
 // this node is still the master. A deposed master can therefore never undo a later one's actions.
-func (r *redisContact) hold(ctx context.Context, s *ownership.State) error {
+func (r *redisContact) hold(ctx context.Context, s *primacy.State) error {
 	servers := serversOf(s.Peer)
 	master := unfencedServer(r.addr)
 	if i := slices.IndexFunc(servers, func(s redisServer) bool { return s.addr == r.addr }); i >= 0 {
@@ -122,7 +122,7 @@ func (r *redisContact) hold(ctx context.Context, s *ownership.State) error {
 	servers = slices.Insert(servers, 0, master)
 	clients := make([]*psyncclient.Client, len(servers))
 	errs := parallel(len(servers), func(i int) (err error) {
-		clients[i], err = r.m.connectExclusively(ctx, servers[i].addr, s.Peer.Limits&ownership.NoFence == 0)
+		clients[i], err = r.m.connectExclusively(ctx, servers[i].addr, s.Peer.Limits&primacy.NoFence == 0)
 		return err
 	})
 	for i, c := range clients {
@@ -133,7 +133,7 @@ func (r *redisContact) hold(ctx context.Context, s *ownership.State) error {
 			r.incomplete = append(r.incomplete, errs[i])
 		}
 	}
-	if err := errors.Join(r.incomplete...); err != nil && (errs[0] != nil || s.Phase == ownership.Promoting && s.Peer.Kind == ownership.RedisCluster) {
+	if err := errors.Join(r.incomplete...); err != nil && (errs[0] != nil || s.Phase == primacy.Promoting && s.Peer.Kind == primacy.RedisCluster) {
 		return err
 	}
 	return r.m.confirm(ctx, s)
@@ -167,12 +167,12 @@ func (m *Importer) connectExclusively(ctx context.Context, addr string, exclusiv
 const pauseMillis = "4000"
 
 // fence fences the replicas first, so that a Sentinel failover cannot produce a writable master.
-func (r *redisContact) fence(ctx context.Context, s *ownership.State) error {
-	if s.Peer.Limits&ownership.NoFence != 0 {
+func (r *redisContact) fence(ctx context.Context, s *primacy.State) error {
+	if s.Peer.Limits&primacy.NoFence != 0 {
 		return nil
 	}
 	for i, h := range slices.Backward(r.held) {
-		if i == 0 && s.Phase == ownership.Promoting && !s.Forced && s.Peer.Kind.Streams() {
+		if i == 0 && s.Phase == primacy.Promoting && !s.Forced && s.Peer.Kind.Streams() {
 			if _, err := h.Do(ctx, "CLIENT", "PAUSE", pauseMillis, "WRITE"); err != nil {
 				return err
 			}
@@ -188,8 +188,8 @@ func (r *redisContact) fence(ctx context.Context, s *ownership.State) error {
 }
 
 // unfence lifts the fences, the master's last.
-func (r *redisContact) unfence(ctx context.Context, s *ownership.State) error {
-	if s.Peer.Limits&ownership.NoFence != 0 {
+func (r *redisContact) unfence(ctx context.Context, s *primacy.State) error {
+	if s.Peer.Limits&primacy.NoFence != 0 {
 		return nil
 	}
 	fenced := map[string]bool{}
@@ -201,8 +201,8 @@ func (r *redisContact) unfence(ctx context.Context, s *ownership.State) error {
 		fenced[h.addr] = now.replicas == fenceReplicas || now.lag == r.m.fenceLag() // possibly half set
 	}
 	// A cluster records its epoch before it sets a fence, so this check covers all fences above.
-	if s.Peer.Limits&ownership.NoEpoch == 0 {
-		if _, holder, err := r.readEpoch(ctx, r.held[0].Client); err != nil || holder == ownership.HeldByOther {
+	if s.Peer.Limits&primacy.NoEpoch == 0 {
+		if _, holder, err := r.readEpoch(ctx, r.held[0].Client); err != nil || holder == primacy.HeldByOther {
 			return cmp.Or(err, errors.New("another cluster is taking over from the Redis server"))
 		}
 	}
@@ -254,7 +254,7 @@ func unpause(ctx context.Context, c *psyncclient.Client) error {
 }
 
 // drain waits for the master's last writes, and checks that it has remained the master.
-func (r *redisContact) drain(ctx context.Context, s *ownership.State) error {
+func (r *redisContact) drain(ctx context.Context, s *primacy.State) error {
 	if !s.Peer.Kind.Streams() {
 		return r.m.replicator.Drain(ctx, nil)
 	}
@@ -269,8 +269,8 @@ func (r *redisContact) drain(ctx context.Context, s *ownership.State) error {
 	return nil
 }
 
-func (r *redisContact) disconnect(ctx context.Context, s *ownership.State) error {
-	if s.Peer.Limits&ownership.NoFence != 0 {
+func (r *redisContact) disconnect(ctx context.Context, s *primacy.State) error {
+	if s.Peer.Limits&primacy.NoFence != 0 {
 		return nil
 	}
 	for _, h := range r.held {
@@ -292,11 +292,11 @@ const (
 // reverse makes the master a replica of this node, and waits until it has caught up. While the
 // cluster is still serving, reverse also waits for the master's own replicas. Until their full sync
 // they have the data from before the cutover, which a Sentinel failover would bring back.
-func (r *redisContact) reverse(ctx context.Context, s *ownership.State) error {
+func (r *redisContact) reverse(ctx context.Context, s *primacy.State) error {
 	if err := r.replicateFromSelf(ctx, r.held[0].Client); err != nil {
 		return err
 	}
-	if err := r.awaitReplica(ctx, r.held[0]); err != nil || !s.Owner {
+	if err := r.awaitReplica(ctx, r.held[0]); err != nil || !s.HoldsEpoch {
 		return err
 	}
 	for _, h := range r.held[1:] {

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // exchanger exchanges claims with another cluster. It is safe for concurrent use.
@@ -31,11 +31,11 @@ type exchanger struct {
 
 // message is the request and the response of STANDBY EXCHANGE, encoded as JSON.
 type message struct {
-	ownership.Claim
+	primacy.Claim
 	Cluster     string   `json:"cluster"` // the sender's ID
 	Nodes       []string `json:"nodes"`   // the sender's data addresses, with the master first
 	Replicating bool     `json:"replicating"`
-	Mark        string   `json:"mark"`   // see ownership.State.Mark
+	Mark        string   `json:"mark"`   // see primacy.State.Mark
 	AgeMillis   int64    `json:"age-ms"` // how long Claim.Writable has had its current value
 
 	received time.Duration // boot time
@@ -85,8 +85,8 @@ func isToken(text string) bool {
 	return len(text) <= maxTokenBytes && strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
 }
 
-func (in *message) sender() ownership.Peer {
-	return ownership.Peer{Kind: ownership.Holdfast, ID: in.Cluster, Addr: in.Nodes[0], Nodes: ownership.ListOf(in.Nodes...)}
+func (in *message) sender() primacy.Peer {
+	return primacy.Peer{Kind: primacy.Holdfast, ID: in.Cluster, Addr: in.Nodes[0], Nodes: primacy.ListOf(in.Nodes...)}
 }
 
 // mergeNodes appends the sender's addresses that are missing from nodes.
@@ -128,7 +128,7 @@ func (m *Importer) Exchange(ctx context.Context, request []byte) ([]byte, error)
 	if err != nil {
 		return nil, err
 	}
-	if _, _, err := m.step(ctx, ownership.Heard{Claim: in.Claim, From: in.sender(), Self: m.cfg.Cluster.ID()}, nil); err != nil {
+	if _, _, err := m.step(ctx, primacy.Heard{Claim: in.Claim, From: in.sender(), Self: m.cfg.Cluster.ID()}, nil); err != nil {
 		return nil, errNoMaster
 	}
 	return m.exchanger.encodeMessage(), nil
@@ -159,8 +159,8 @@ func (x *exchanger) verifyPrimary(ctx context.Context, c *psyncclient.Client) er
 		return errors.New("the primary is no longer paired with this cluster")
 	case in.Replicating:
 		return errors.New("the primary is itself a standby")
-	case in.Epoch > s.Epoch, in.Epoch == s.Epoch && in.Owner == s.Owner: // the next round handles it
-		return errors.New("the primary has changed the ownership epoch")
+	case in.Epoch > s.Epoch, in.Epoch == s.Epoch && in.HoldsEpoch == s.HoldsEpoch: // the next round handles it
+		return errors.New("the primary has changed the epoch")
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ type answer struct {
 }
 
 // poll exchanges claims with the peer's master.
-func (x *exchanger) poll(ctx context.Context, peer ownership.Peer) *contact {
+func (x *exchanger) poll(ctx context.Context, peer primacy.Peer) *contact {
 	a, reach, err := x.findMaster(ctx, peer)
 	c := &contact{peer: peer, reach: reach, err: err}
 	if err != nil {
@@ -181,9 +181,9 @@ func (x *exchanger) poll(ctx context.Context, peer ownership.Peer) *contact {
 	}
 	nodes := a.mergeNodes(peer.Nodes.Elements())
 	c.peer.ID, c.peer.Addr = a.Cluster, a.addr
-	c.peer.Nodes = ownership.ListOf(nodes[max(0, len(nodes)-adminapi.MaxNodes):]...)
+	c.peer.Nodes = primacy.ListOf(nodes[max(0, len(nodes)-adminapi.MaxNodes):]...)
 	self := x.m.cfg.Cluster.ID()
-	c.master, c.event = a.client, ownership.Heard{Claim: a.Claim, From: c.peer, Self: self}
+	c.master, c.event = a.client, primacy.Heard{Claim: a.Claim, From: c.peer, Self: self}
 	c.paired = a.Peer == self && !a.Replicating
 	c.active = a.Writable || a.Peer != "" && a.Peer != self
 	c.answer = a.message
@@ -193,10 +193,10 @@ func (x *exchanger) poll(ctx context.Context, peer ownership.Peer) *contact {
 // findMaster tries the last known master, and then all nodes. That includes the master again,
 // because it closes new connections at the moment it is fenced. If peer.ID is empty, any cluster is
 // accepted. The caller must close the answer's client.
-func (x *exchanger) findMaster(ctx context.Context, peer ownership.Peer) (*answer, ownership.Reach, error) {
+func (x *exchanger) findMaster(ctx context.Context, peer primacy.Peer) (*answer, primacy.Reach, error) {
 	first, firstErr := x.askNode(ctx, peer.Addr, peer.ID)
 	if firstErr == nil {
-		return first, ownership.Reached, nil
+		return first, primacy.Reached, nil
 	}
 	nodes := peer.Nodes.Elements()
 	if in := x.recent(); in != nil && in.Cluster == peer.ID { // the recorded nodes may all have been replaced
@@ -211,13 +211,13 @@ func (x *exchanger) findMaster(ctx context.Context, peer ownership.Peer) (*answe
 		for _, extra := range answers[1:] {
 			_ = extra.client.Close()
 		}
-		return answers[0], ownership.Reached, nil
+		return answers[0], primacy.Reached, nil
 	}
 	errs = append(errs, firstErr)
 	if i := slices.IndexFunc(errs, isRefusal); i >= 0 {
-		return nil, ownership.Denied, errs[i]
+		return nil, primacy.Denied, errs[i]
 	}
-	return nil, ownership.Unreachable, fmt.Errorf("no master responds: %w", firstErr)
+	return nil, primacy.Unreachable, fmt.Errorf("no master responds: %w", firstErr)
 }
 
 // askNode exchanges claims with the node at addr, or with the master to which it redirects.

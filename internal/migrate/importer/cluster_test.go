@@ -14,13 +14,13 @@ import (
 
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
-// An accepted message survives encoding, and results in an ownership state that can be stored.
+// An accepted message survives encoding, and results in a primacy state that can be stored.
 func FuzzDecodeMessage(f *testing.F) {
 	f.Add([]byte(`{"cluster":"b","peer":"a","epoch":1,"joining":true,"nodes":["h:1","[::1]:2"]}`))
-	f.Add([]byte(`{"cluster":"b","peer":"a","epoch":7,"owner":true,"writable":true,"mark":"0a-7","age-ms":5,"nodes":["h:1"]}`))
+	f.Add([]byte(`{"cluster":"b","peer":"a","epoch":7,"holds-epoch":true,"writable":true,"mark":"0a-7","age-ms":5,"nodes":["h:1"]}`))
 	f.Add([]byte(`{"cluster":"b","peer":"a","epoch":18446744073709551615,"joining":true,"nodes":["h:1"]}`))
 	f.Add([]byte(`{"cluster":"b","nodes":["h h:1"]}`))
 	f.Add([]byte(`null`))
@@ -37,11 +37,11 @@ func FuzzDecodeMessage(f *testing.F) {
 		if !slices.Equal(from.Nodes.Elements(), in.Nodes) {
 			t.Fatalf("the nodes %q were recorded as %q", in.Nodes, from.Nodes)
 		}
-		s, _, err := ownership.Step(ownership.State{}, ownership.Heard{Claim: in.Claim, From: from, Self: "a"})
+		s, _, err := primacy.Step(primacy.State{}, primacy.Heard{Claim: in.Claim, From: from, Self: "a"})
 		if err != nil || s.Epoch > maxEpoch {
 			t.Fatalf("the message led to %+v (%v)", s, err)
 		}
-		if _, err := ownership.Parse(s.Encode()); err != nil {
+		if _, err := primacy.Parse(s.Encode()); err != nil {
 			t.Fatalf("%+v cannot be stored: %v", s, err)
 		}
 	})
@@ -63,8 +63,8 @@ func TestPeerNodesArePolledConcurrently(t *testing.T) {
 			Server:  func(addr string) *psyncclient.Server { return &psyncclient.Server{Addr: addr, Dial: hang} },
 		}}
 		start := time.Now()
-		_, reach, err := (&exchanger{m: m}).findMaster(t.Context(), ownership.Peer{Addr: "h:1", Nodes: "h:1 h:2 h:3 h:4 h:5"})
-		if took := time.Since(start); reach != ownership.Unreachable || !errors.Is(err, context.DeadlineExceeded) || took > 2*pollTimeout {
+		_, reach, err := (&exchanger{m: m}).findMaster(t.Context(), primacy.Peer{Addr: "h:1", Nodes: "h:1 h:2 h:3 h:4 h:5"})
+		if took := time.Since(start); reach != primacy.Unreachable || !errors.Is(err, context.DeadlineExceeded) || took > 2*pollTimeout {
 			t.Errorf("findMaster returned %v and %v after %v", reach, err, took)
 		}
 	})
@@ -86,7 +86,7 @@ func TestPeerIsPolledAtItsNewAddresses(t *testing.T) {
 		Server: func(addr string) *psyncclient.Server { return &psyncclient.Server{Addr: addr, Dial: refuse} },
 	}}}
 	x.heard.Store(&message{Cluster: "b", Nodes: []string{"new:1"}, received: x.m.cfg.Clock.Boot()})
-	x.poll(t.Context(), ownership.Peer{ID: "b", Addr: "old:1", Nodes: "old:1"})
+	x.poll(t.Context(), primacy.Peer{ID: "b", Addr: "old:1", Nodes: "old:1"})
 	slices.Sort(dialed)
 	if want := []string{"new:1", "old:1", "old:1"}; !slices.Equal(dialed, want) {
 		t.Errorf("dialed %q, want %q", dialed, want)

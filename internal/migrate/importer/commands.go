@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // acquire takes the turn for an operator's command, interrupting the background round if necessary.
@@ -32,9 +32,9 @@ func (m *Importer) acquire(ctx context.Context, op string, redis bool) (release 
 		return nil, errors.New("another import or standby operation is in progress")
 	}
 	release = func() { <-m.turn; wake.Notify(m.wake) }
-	s, _, err := m.step(ctx, ownership.Abandon{}, nil)
-	if err == nil && s.Peer.Kind != ownership.None && s.Peer.Kind.IsRedis() != redis {
-		err = m.explain(ownership.ErrPaired)
+	s, _, err := m.step(ctx, primacy.Abandon{}, nil)
+	if err == nil && s.Peer.Kind != primacy.None && s.Peer.Kind.IsRedis() != redis {
+		err = m.explain(primacy.ErrPaired)
 	}
 	if err != nil {
 		release()
@@ -44,7 +44,7 @@ func (m *Importer) acquire(ctx context.Context, op string, redis bool) (release 
 }
 
 // command executes a command that consists of a single event, and returns the previous state.
-func (m *Importer) command(ctx context.Context, op string, redis bool, e ownership.Event) (prev *ownership.State, err error) {
+func (m *Importer) command(ctx context.Context, op string, redis bool, e primacy.Event) (prev *primacy.State, err error) {
 	release, err := m.acquire(ctx, op, redis)
 	if err != nil {
 		return nil, err
@@ -56,26 +56,26 @@ func (m *Importer) command(ctx context.Context, op string, redis bool, e ownersh
 }
 
 // mayFollow sets e.Discard, and returns the error that the state machine would return for e.
-func (m *Importer) mayFollow(e *ownership.Follow, o adminapi.Options) error {
+func (m *Importer) mayFollow(e *primacy.Follow, o adminapi.Options) error {
 	s, empty := m.state(), true
 	for _, db := range m.cfg.Store.Stats(m.cfg.Log.Now()).Databases {
 		empty = empty && db.Keys == 0
 	}
 	e.Discard = o.Discard || empty && !s.Replicating()
-	_, _, err := ownership.Step(*s, *e)
+	_, _, err := primacy.Step(*s, *e)
 	switch {
-	case s.Phase == ownership.Standalone && !empty:
+	case s.Phase == primacy.Standalone && !empty:
 		return resp.ErrImportNotEmpty
-	case s.Replicating() && errors.Is(err, ownership.ErrUnreplicated):
+	case s.Replicating() && errors.Is(err, primacy.ErrUnreplicated):
 		return fmt.Errorf("this cluster is already replicating from %s. To copy all keys again, add --discard (DISCARD)", s.Peer.Addr)
 	case err == nil && !e.Discard && m.progress().Halted != "":
-		err = ownership.ErrUnreplicated
+		err = primacy.ErrUnreplicated
 	}
 	return m.explain(err)
 }
 
 // follow starts replicating, and returns the findings of the first preflight check as a warning.
-func (m *Importer) follow(ctx context.Context, c *contact, e ownership.Follow, progress *store.Import) (warning string, err error) {
+func (m *Importer) follow(ctx context.Context, c *contact, e primacy.Follow, progress *store.Import) (warning string, err error) {
 	if progress.Findings, err = m.check(ctx, c.master); err != nil {
 		return "", fmt.Errorf("the preflight check failed: %w", err)
 	}
@@ -86,20 +86,20 @@ func (m *Importer) follow(ctx context.Context, c *contact, e ownership.Follow, p
 	return "the preflight check found problems: " + strings.ReplaceAll(progress.Findings, "\n", " "), nil
 }
 
-// takeOver makes this cluster the owner in place of a Redis peer or of a Holdfast peer.
+// takeOver makes this cluster the primary in place of a Redis peer or of a Holdfast peer.
 func (m *Importer) takeOver(ctx context.Context, o adminapi.Options, redis bool) (warning string, err error) {
 	release, err := m.acquire(ctx, "take over", redis)
 	if err != nil {
 		return "", err
 	}
 	defer release()
-	if s := m.state(); s.Peer.Kind == ownership.None || s.Owner {
-		return "", m.explain(ownership.ErrPhase)
+	if s := m.state(); s.Peer.Kind == primacy.None || s.HoldsEpoch {
+		return "", m.explain(primacy.ErrPhase)
 	}
 	ctx = context.WithoutCancel(ctx) // the outcome must not depend on the operator's connection
 	c := m.awaitPeer(ctx)
 	defer c.close()
-	e := ownership.Promote{Reach: c.reach, Paired: c.paired, Active: c.active, Halted: m.progress().Halted != "", AcceptLoss: o.AcceptLoss}
+	e := primacy.Promote{Reach: c.reach, Paired: c.paired, Active: c.active, Halted: m.progress().Halted != "", AcceptLoss: o.AcceptLoss}
 	if err := m.prepare(ctx, c, e, o); err != nil {
 		return "", err
 	}
@@ -107,7 +107,7 @@ func (m *Importer) takeOver(ctx context.Context, o adminapi.Options, redis bool)
 	if err != nil {
 		return "", m.explain(err)
 	}
-	if s.Phase == ownership.Promoting {
+	if s.Phase == primacy.Promoting {
 		if err := m.completePromotion(ctx); err != nil {
 			return "", err
 		}
@@ -133,7 +133,7 @@ const electionWait = 3 * time.Second
 func (m *Importer) awaitPeer(ctx context.Context) *contact {
 	for deadline := m.cfg.Clock.Boot() + electionWait; ; {
 		c := m.round(ctx)
-		if c.reach == ownership.Reached || m.cfg.Clock.Boot() >= deadline || m.state().Peer.Kind == ownership.None {
+		if c.reach == primacy.Reached || m.cfg.Clock.Boot() >= deadline || m.state().Peer.Kind == primacy.None {
 			return c
 		}
 		c.close()
@@ -143,13 +143,13 @@ func (m *Importer) awaitPeer(ctx context.Context) *contact {
 
 // prepare checks everything that can be checked before the peer is fenced, and lets replication
 // catch up so that writes are blocked only briefly.
-func (m *Importer) prepare(ctx context.Context, c *contact, e ownership.Promote, o adminapi.Options) error {
+func (m *Importer) prepare(ctx context.Context, c *contact, e primacy.Promote, o adminapi.Options) error {
 	s := m.state()
-	next, _, err := ownership.Step(*s, e)
+	next, _, err := primacy.Step(*s, e)
 	switch {
-	case errors.Is(err, ownership.ErrPeerDenied):
+	case errors.Is(err, primacy.ErrPeerDenied):
 		return fmt.Errorf("%w (%w). Correct masteruser and masterauth on this cluster's nodes, or shut down the peer", err, c.err)
-	case err != nil && !errors.Is(err, ownership.ErrLoss):
+	case err != nil && !errors.Is(err, primacy.ErrLoss):
 		return m.explain(err)
 	}
 	if c.master != nil && s.Replicating() {
@@ -199,24 +199,24 @@ func (m *Importer) checkLoss(c *contact, o adminapi.Options) error {
 	return nil
 }
 
-// completePromotion fences and drains the peer. If that fails, it returns ownership to the peer.
+// completePromotion fences and drains the peer. If that fails, the peer remains the primary.
 func (m *Importer) completePromotion(ctx context.Context) error {
 	c := m.round(ctx)
 	c.close()
 	// Committing Abandon also invalidates a Completed entry that is still in doubt.
-	s, _, err := m.step(ctx, ownership.Abandon{}, nil)
+	s, _, err := m.step(ctx, primacy.Abandon{}, nil)
 	failure := cmp.Or(c.err, errors.New("the peer did not confirm the new epoch"))
 	switch {
 	case err != nil:
 		return fmt.Errorf("the outcome is unknown; check \"holdfast status\" once the cluster has a master: %w", err)
-	case s.Phase == ownership.Primary:
+	case s.Phase == primacy.Primary:
 		return nil
 	case s.Replicating():
 		c = m.round(ctx)
 		c.close()
 	}
 	switch s := m.state(); {
-	case s.Phase == ownership.Fenced:
+	case s.Phase == primacy.Fenced:
 		return fmt.Errorf("this cluster was fenced because %s", s.Reason)
 	case c.err != nil:
 		return fmt.Errorf("the switchover failed, and the source may reject writes until it can be reached again: %w", failure)
@@ -231,12 +231,12 @@ func (m *Importer) Follow(ctx context.Context, from []string, o adminapi.Options
 		return "", err
 	}
 	defer release()
-	ports := m.pollSentinels(ctx, ownership.Peer{Nodes: ownership.ListOf(from...)})
+	ports := m.pollSentinels(ctx, primacy.Peer{Nodes: primacy.ListOf(from...)})
 	defer ports.close()
 	if master := ports.majority(); master != "" { // the addresses are Sentinel ports
 		from = []string{master}
 	}
-	c := m.exchanger.poll(ctx, ownership.Peer{Kind: ownership.Holdfast, Addr: from[0], Nodes: ownership.ListOf(from...)})
+	c := m.exchanger.poll(ctx, primacy.Peer{Kind: primacy.Holdfast, Addr: from[0], Nodes: primacy.ListOf(from...)})
 	defer c.close()
 	if c.err != nil {
 		return "", fmt.Errorf("cannot replicate from the primary cluster: %w", c.err)
@@ -248,7 +248,7 @@ func (m *Importer) Follow(ctx context.Context, from []string, o adminapi.Options
 		return "", err
 	}
 	paired := c.answer.Peer == m.cfg.Cluster.ID()
-	follow := ownership.Follow{
+	follow := primacy.Follow{
 		Peer: c.peer, Epoch: c.answer.Epoch, Writable: c.answer.Writable, Paired: paired, Taken: !paired && c.answer.Peer != "",
 	}
 	if err := m.mayFollow(&follow, o); err != nil {
@@ -275,14 +275,14 @@ func (m *Importer) Promote(ctx context.Context, o adminapi.Options) (warning str
 
 // Stop implements STANDBY STOP.
 func (m *Importer) Stop(ctx context.Context) error {
-	_, err := m.command(ctx, "stop a standby", false, ownership.Stop{})
+	_, err := m.command(ctx, "stop a standby", false, primacy.Stop{})
 	return err
 }
 
 // Dissolve implements STANDBY DISSOLVE.
 func (m *Importer) Dissolve(ctx context.Context) (warning string, err error) {
-	prev, err := m.command(ctx, "dissolve a pair", false, ownership.Dissolve{})
-	if err == nil && prev.Phase == ownership.Primary && !prev.Confirmed {
+	prev, err := m.command(ctx, "dissolve a pair", false, primacy.Dissolve{})
+	if err == nil && prev.Phase == primacy.Primary && !prev.Confirmed {
 		warning = "the old primary at " + prev.Peer.Addr + " was never fenced; make sure that it is not started again"
 	}
 	return warning, err
@@ -290,7 +290,7 @@ func (m *Importer) Dissolve(ctx context.Context) (warning string, err error) {
 
 // Fence implements STANDBY FENCE.
 func (m *Importer) Fence(ctx context.Context) error {
-	_, err := m.command(ctx, "fence the cluster", false, ownership.Fence{})
+	_, err := m.command(ctx, "fence the cluster", false, primacy.Fence{})
 	return err
 }
 
@@ -298,8 +298,8 @@ func (m *Importer) Fence(ctx context.Context) error {
 func (m *Importer) Unfence(ctx context.Context, o adminapi.Options) error {
 	in := m.exchanger.recent()
 	active := in != nil && in.Writable && in.Peer == m.cfg.Cluster.ID()
-	_, err := m.command(ctx, "unfence the cluster", false, ownership.Unfence{Active: active, AcceptLoss: o.AcceptLoss})
-	if errors.Is(err, ownership.ErrLoss) {
+	_, err := m.command(ctx, "unfence the cluster", false, primacy.Unfence{Active: active, AcceptLoss: o.AcceptLoss})
+	if errors.Is(err, primacy.ErrLoss) {
 		return fmt.Errorf("this cluster is fenced because %s, so its data may be stale. Make sure that no other cluster "+
 			"or Redis server has taken over, and repeat the command with --accept-loss (ACCEPTLOSS)", m.state().Reason)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/migrate/replicator"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // maxServers limits the number of Redis servers and of Sentinels that the state records.
@@ -29,18 +29,18 @@ func (m *Importer) Start(ctx context.Context, from adminapi.ImportSource, o admi
 	if err != nil {
 		return "", err
 	}
-	c := m.pollRedis(ctx, &ownership.State{Peer: peer})
+	c := m.pollRedis(ctx, &primacy.State{Peer: peer})
 	defer c.close()
 	if c.err != nil {
 		return "", c.err
 	}
 	source := c.redis.source
-	if source.Holder == ownership.HeldByOther {
+	if source.Holder == primacy.HeldByOther {
 		return "", fmt.Errorf("another Holdfast cluster has taken over from the Redis server at %s. Run \"holdfast import rollback\" "+
 			"on that cluster, or if it no longer exists, send CONFIG SET min-replicas-to-write 0 and FUNCTION DELETE %s%d to Redis",
 			c.peer.Addr, replicator.EpochLibraryPrefix, source.Epoch)
 	}
-	follow := ownership.Follow{Peer: c.peer, Epoch: source.Epoch, Writable: !source.Fenced}
+	follow := primacy.Follow{Peer: c.peer, Epoch: source.Epoch, Writable: !source.Fenced}
 	if err := m.mayFollow(&follow, o); err != nil {
 		return "", err
 	}
@@ -51,17 +51,17 @@ func (m *Importer) Start(ctx context.Context, from adminapi.ImportSource, o admi
 }
 
 // discover resolves the source that the operator named, and determines its kind and its limits.
-func (m *Importer) discover(ctx context.Context, from adminapi.ImportSource, o adminapi.Options) (ownership.Peer, error) {
+func (m *Importer) discover(ctx context.Context, from adminapi.ImportSource, o adminapi.Options) (primacy.Peer, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
-	peer := ownership.Peer{Kind: ownership.Redis, Addr: from.Addr}
+	peer := primacy.Peer{Kind: primacy.Redis, Addr: from.Addr}
 	switch {
 	case len(from.Name) > maxTokenBytes:
 		return peer, errors.New("the master name is too long")
 	case from.Cluster:
-		peer.Kind = ownership.RedisCluster
+		peer.Kind = primacy.RedisCluster
 	case o.Scan:
-		peer.Kind = ownership.RedisScan
+		peer.Kind = primacy.RedisScan
 	}
 	if from.Name != "" {
 		s := m.askSentinel(ctx, from.Addr, from.Name)
@@ -69,7 +69,7 @@ func (m *Importer) discover(ctx context.Context, from adminapi.ImportSource, o a
 		if s.err != nil {
 			return peer, s.err
 		}
-		peer.ID, peer.Addr, peer.Nodes = from.Name, s.master, ownership.ListOf(from.Addr)
+		peer.ID, peer.Addr, peer.Nodes = from.Name, s.master, primacy.ListOf(from.Addr)
 		peer = sentinels{s}.extend(ctx, peer)
 		if err := m.checkAnnounced(peer); err != nil {
 			return peer, err
@@ -95,13 +95,13 @@ func (m *Importer) discover(ctx context.Context, from adminapi.ImportSource, o a
 
 // survey checks that the operator accepts the source's limits, and that all of its data is
 // supported. It falls back to scanning if the source refuses replication.
-func (m *Importer) survey(ctx context.Context, peer *ownership.Peer, o adminapi.Options) error {
+func (m *Importer) survey(ctx context.Context, peer *primacy.Peer, o adminapi.Options) error {
 	if peer.Limits != 0 && !o.AcceptLimits {
 		return fmt.Errorf("the source at %s %s. To import from it anyway, add --accept-limits (ACCEPTLIMITS)", peer.Addr, describeLimits(peer.Limits))
 	}
 	err := m.replicator.Survey(ctx, *peer)
-	if errors.Is(err, psyncclient.ErrRefused) && peer.Kind == ownership.Redis {
-		peer.Kind, peer.Limits = ownership.RedisScan, peer.Limits|ownership.NoRollback
+	if errors.Is(err, psyncclient.ErrRefused) && peer.Kind == primacy.Redis {
+		peer.Kind, peer.Limits = primacy.RedisScan, peer.Limits|primacy.NoRollback
 		return m.survey(ctx, peer, o)
 	}
 	if err != nil {
@@ -110,7 +110,7 @@ func (m *Importer) survey(ctx context.Context, peer *ownership.Peer, o adminapi.
 	return nil
 }
 
-func describeLimits(limits ownership.Limits) string {
+func describeLimits(limits primacy.Limits) string {
 	var list []string
 	for i, text := range []string{
 		"cannot be fenced, so you must stop all applications before the cutover",
@@ -159,8 +159,8 @@ func (m *Importer) prepareCutover(ctx context.Context, c *contact, o adminapi.Op
 }
 
 // servers returns the addresses of the master and of all servers that could become a master.
-func (r *redisContact) servers(ctx context.Context, peer ownership.Peer) ([]string, error) {
-	if peer.Kind == ownership.RedisCluster && r.master != nil {
+func (r *redisContact) servers(ctx context.Context, peer primacy.Peer) ([]string, error) {
+	if peer.Kind == primacy.RedisCluster && r.master != nil {
 		masters, replicas, err := replicator.ClusterNodes(ctx, r.master, r.addr)
 		return append(masters, replicas...), err
 	}
@@ -175,9 +175,9 @@ func (r *redisContact) servers(ctx context.Context, peer ownership.Peer) ([]stri
 }
 
 // checkFenceable returns an error if a fence would not stop all writes to the source.
-func (r *redisContact) checkFenceable(ctx context.Context, peer ownership.Peer, o adminapi.Options) error {
+func (r *redisContact) checkFenceable(ctx context.Context, peer primacy.Peer, o adminapi.Options) error {
 	why := "cannot be fenced"
-	if peer.Limits&ownership.NoFence == 0 {
+	if peer.Limits&primacy.NoFence == 0 {
 		clients, err := r.master.Do(ctx, "CLIENT", "LIST")
 		if err != nil {
 			return err
@@ -200,8 +200,8 @@ func (r *redisContact) checkFenceable(ctx context.Context, peer ownership.Peer, 
 }
 
 // previousSettings returns the settings to restore when a server's fence is lifted.
-func (m *Importer) previousSettings(ctx context.Context, addr string, limits ownership.Limits) (redisServer, error) {
-	if limits&ownership.NoFence != 0 {
+func (m *Importer) previousSettings(ctx context.Context, addr string, limits primacy.Limits) (redisServer, error) {
+	if limits&primacy.NoFence != 0 {
 		return unfencedServer(addr), nil
 	}
 	c, err := m.server(addr).Connect(ctx)
@@ -218,7 +218,7 @@ func (m *Importer) previousSettings(ctx context.Context, addr string, limits own
 
 // recordServers stores the servers that a cutover will fence. Servers that may still be fenced by
 // an earlier attempt keep their entries.
-func (m *Importer) recordServers(ctx context.Context, peer ownership.Peer, servers []redisServer) error {
+func (m *Importer) recordServers(ctx context.Context, peer primacy.Peer, servers []redisServer) error {
 	if m.state().Confirmed {
 		peer.Servers = ""
 	}
@@ -231,26 +231,26 @@ func (m *Importer) recordServers(ctx context.Context, peer ownership.Peer, serve
 	if len(list) > maxServers || slices.ContainsFunc(servers, func(s redisServer) bool { return !adminapi.ValidAddr(s.addr) }) {
 		return fmt.Errorf("the source has more than %d servers, or reports an invalid address", maxServers)
 	}
-	peer.Servers = ownership.ListOf(list...)
-	_, _, err := m.step(ctx, ownership.Moved{Peer: peer}, nil)
+	peer.Servers = primacy.ListOf(list...)
+	_, _, err := m.step(ctx, primacy.Moved{Peer: peer}, nil)
 	return err
 }
 
 // Abort implements IMPORT ABORT.
 func (m *Importer) Abort(ctx context.Context, o adminapi.Options) (warning string, err error) {
-	if err := m.replicator.Problem(); err != nil && !o.Discard && m.cfg.Log.IsMaster() && m.state().Phase == ownership.Following {
+	if err := m.replicator.Problem(); err != nil && !o.Discard && m.cfg.Log.IsMaster() && m.state().Phase == primacy.Following {
 		return "", fmt.Errorf("this cluster may hold the only copy of some keys (%s). To delete them, add --discard (DISCARD)", oneLine(err))
 	}
-	_, err = m.command(ctx, "abort an import", true, ownership.Stop{})
+	_, err = m.command(ctx, "abort an import", true, primacy.Stop{})
 	return "this cluster is now empty and fenced. " + m.nextStep(), err
 }
 
 // Finish implements IMPORT FINISH.
 func (m *Importer) Finish(ctx context.Context) (warning string, err error) {
-	switch s, err := m.command(ctx, "finish an import", true, ownership.Dissolve{}); {
+	switch s, err := m.command(ctx, "finish an import", true, primacy.Dissolve{}); {
 	case err != nil, s.Confirmed:
 		return "", err
-	case s.Owner:
+	case s.HoldsEpoch:
 		return "the Redis server at " + s.Peer.Addr + " was not fenced, and will accept writes if it is started again", nil
 	}
 	return "some Redis servers may still be fenced; check min-replicas-to-write on each, and the master that the Sentinels name", nil
@@ -264,13 +264,13 @@ func (m *Importer) Rollback(ctx context.Context, to string) (warning string, err
 		return "", err
 	}
 	defer release()
-	if s := m.state(); s.Phase != ownership.Releasing && !s.RolledBack() {
+	if s := m.state(); s.Phase != primacy.Releasing && !s.RolledBack() {
 		if err := m.beginRollback(ctx, to); err != nil {
 			return "", m.explain(err)
 		}
 	}
 	var warnings []string
-	for m.state().Phase == ownership.Releasing {
+	for m.state().Phase == primacy.Releasing {
 		c := m.round(context.WithoutCancel(ctx))
 		c.close()
 		if c.err != nil {
@@ -290,22 +290,22 @@ func (m *Importer) Rollback(ctx context.Context, to string) (warning string, err
 func (m *Importer) beginRollback(ctx context.Context, to string) error {
 	var c *contact
 	switch s := m.state(); {
-	case s.Phase == ownership.Primary && s.Peer.Kind.IsRedis() && (to == "" || to == s.Peer.Addr):
+	case s.Phase == primacy.Primary && s.Peer.Kind.IsRedis() && (to == "" || to == s.Peer.Addr):
 		c = m.round(ctx)
-	case s.Phase == ownership.Standalone && to != "":
+	case s.Phase == primacy.Standalone && to != "":
 		c = m.pollReplica(ctx, to)
-	case s.Phase == ownership.Standalone:
+	case s.Phase == primacy.Standalone:
 		return errors.New("this cluster has no import to roll back. To move to Redis, make a Redis server a replica of this cluster and name it with --to")
-	case s.Phase == ownership.Primary:
+	case s.Phase == primacy.Primary:
 		return fmt.Errorf("the import's master is %s. To move to another server, run \"holdfast import finish\" first", s.Peer.Addr)
 	default:
-		return ownership.ErrPhase
+		return primacy.ErrPhase
 	}
 	defer c.close()
 	if c.master == nil || to != "" && c.err != nil {
 		return fmt.Errorf("nothing was changed: %w", c.err)
 	}
-	rollback := ownership.Rollback{Peer: c.peer, Source: c.redis.source}
+	rollback := primacy.Rollback{Peer: c.peer, Source: c.redis.source}
 	s, actions, err := m.step(ctx, rollback, nil)
 	if err != nil {
 		return err
@@ -320,12 +320,12 @@ func (m *Importer) beginRollback(ctx context.Context, to string) error {
 
 // pollReplica polls a Redis server that an operator has made a replica of this cluster.
 func (m *Importer) pollReplica(ctx context.Context, addr string) *contact {
-	c := m.pollRedis(ctx, &ownership.State{Owner: true, Peer: ownership.Peer{Kind: ownership.Redis, Addr: addr}})
+	c := m.pollRedis(ctx, &primacy.State{HoldsEpoch: true, Peer: primacy.Peer{Kind: primacy.Redis, Addr: addr}})
 	if c.err == nil && !c.redis.source.Replica {
 		c.err = fmt.Errorf("the Redis server at %s is not a replica of this cluster; send it REPLICAOF with one of these addresses: %s",
 			addr, strings.Join(m.members(), ", "))
 	}
 	server, err := m.previousSettings(ctx, addr, 0)
-	c.peer.Servers, c.err = ownership.ListOf(server.String()), cmp.Or(c.err, err)
+	c.peer.Servers, c.err = primacy.ListOf(server.String()), cmp.Or(c.err, err)
 	return c
 }

@@ -1,7 +1,7 @@
-// Package importer implements IMPORT and STANDBY. It drives the ownership state machine: it polls
+// Package importer implements IMPORT and STANDBY. It drives the primacy state machine: it polls
 // the peer, commits each new state to the log, and executes the resulting actions. The decisions
-// belong to package ownership, and the data is copied by package replicator.
-// See docs/adr/0061-ownership.md.
+// belong to package primacy, and the data is copied by package replicator.
+// See docs/adr/0061-primacy.md.
 package importer
 
 import (
@@ -24,7 +24,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Config holds the dependencies of an Importer. All fields are required.
@@ -101,7 +101,7 @@ func New(cfg Config) *Importer {
 // Refresh must be called on every heartbeat and whenever the node's role may have changed.
 func (m *Importer) Refresh() {
 	m.replicator.Refresh()
-	if s := m.cfg.Store.Ownership(); s != nil && s.Phase == ownership.Syncing && s.Confirmed && !m.progress().Copying {
+	if s := m.cfg.Store.Primacy(); s != nil && s.Phase == primacy.Syncing && s.Confirmed && !m.progress().Copying {
 		wake.Notify(m.wake)
 	}
 }
@@ -131,7 +131,7 @@ func (m *Importer) Run(ctx context.Context) error {
 
 // maintain executes a background round. The caller holds the turn.
 func (m *Importer) maintain(ctx context.Context) {
-	if !m.cfg.Log.IsMaster() || m.state().Peer.Kind == ownership.None {
+	if !m.cfg.Log.IsMaster() || m.state().Peer.Kind == primacy.None {
 		m.problem.Store(nil)
 		return
 	}
@@ -139,7 +139,7 @@ func (m *Importer) maintain(ctx context.Context) {
 	defer cancel()
 	m.interrupt.Store(&cancel)
 	// No command is executing, so a promotion in progress was interrupted by a crash or a failover.
-	if _, _, err := m.step(ctx, ownership.Abandon{}, nil); err != nil {
+	if _, _, err := m.step(ctx, primacy.Abandon{}, nil); err != nil {
 		return
 	}
 	c := m.round(ctx)
@@ -151,11 +151,11 @@ func (m *Importer) maintain(ctx context.Context) {
 
 // contact is the outcome of polling the peer, and holds the connections that were opened for it.
 type contact struct {
-	peer   ownership.Peer      // with its current addresses
+	peer   primacy.Peer        // with its current addresses
 	master *psyncclient.Client // nil if the peer's master was not reached
-	reach  ownership.Reach
-	event  ownership.Event // what the poll found; nil if it found nothing
-	// paired and active are as in ownership.Promote.
+	reach  primacy.Reach
+	event  primacy.Event // what the poll found; nil if it found nothing
+	// paired and active are as in primacy.Promote.
 	paired, active bool
 	answer         *message      // the response of a Holdfast peer
 	redis          *redisContact // nil for a Holdfast peer
@@ -193,11 +193,11 @@ func (m *Importer) round(ctx context.Context) *contact {
 
 func (m *Importer) reconcile(ctx context.Context, c *contact) error {
 	if !m.progress().Copying {
-		if _, _, err := m.step(ctx, ownership.Synced{}, nil); err != nil {
+		if _, _, err := m.step(ctx, primacy.Synced{}, nil); err != nil {
 			return err
 		}
 	}
-	if _, _, err := m.step(ctx, ownership.Moved{Peer: c.peer}, nil); err != nil || c.event == nil {
+	if _, _, err := m.step(ctx, primacy.Moved{Peer: c.peer}, nil); err != nil || c.event == nil {
 		return err
 	}
 	s, actions, err := m.step(ctx, c.event, nil)
@@ -213,7 +213,7 @@ func (m *Importer) reconcile(ctx context.Context, c *contact) error {
 		return err
 	}
 	mark := adminapi.StreamMark(m.cfg.Cluster.History(), m.cfg.Store.Ops())
-	_, _, err = m.step(ctx, ownership.Completed{Epoch: s.Epoch, Phase: s.Phase, Mark: mark}, nil)
+	_, _, err = m.step(ctx, primacy.Completed{Epoch: s.Epoch, Phase: s.Phase, Mark: mark}, nil)
 	return err
 }
 
@@ -227,18 +227,18 @@ func (m *Importer) catchUp(ctx context.Context, master *psyncclient.Client) erro
 	return m.replicator.Drain(ctx, master)
 }
 
-// state returns the current ownership state, which the caller must not modify.
-func (m *Importer) state() *ownership.State {
-	return cmp.Or(m.cfg.Store.Ownership(), &ownership.State{})
+// state returns the current primacy state, which the caller must not modify.
+func (m *Importer) state() *primacy.State {
+	return cmp.Or(m.cfg.Store.Primacy(), &primacy.State{})
 }
 
 // step applies an event and commits the resulting state. If progress is not nil, it replaces the
 // import record in the same log entry.
-func (m *Importer) step(ctx context.Context, e ownership.Event, progress *store.Import) (*ownership.State, []ownership.Action, error) {
+func (m *Importer) step(ctx context.Context, e primacy.Event, progress *store.Import) (*primacy.State, []primacy.Action, error) {
 	m.commit.Lock()
 	defer m.commit.Unlock()
 	prev := m.state()
-	next, actions, err := ownership.Step(*prev, e)
+	next, actions, err := primacy.Step(*prev, e)
 	if err != nil || next == *prev {
 		return prev, actions, err
 	}
@@ -254,14 +254,14 @@ func (m *Importer) step(ctx context.Context, e ownership.Event, progress *store.
 		progress = &store.Import{}
 	case prev.Writable():
 		progress = &store.Import{CompleteUntil: m.exchanger.lastCurrent()}
-	case e == ownership.Stop{} && prev.Peer.Kind.IsRedis():
+	case e == primacy.Stop{} && prev.Peer.Kind.IsRedis():
 		progress, effects = &store.Import{}, replicator.Flush()
 	}
-	if err := m.replicator.Submit(ctx, command.OwnershipSet(&next, progress, effects...)); err != nil {
+	if err := m.replicator.Submit(ctx, command.PrimacySet(&next, progress, effects...)); err != nil {
 		return prev, nil, err
 	}
 	if next.Phase != prev.Phase {
-		m.cfg.Logger.Warn("ownership changed", "phase", next.Phase, "epoch", next.Epoch, "forced", next.Forced,
+		m.cfg.Logger.Warn("primacy state changed", "phase", next.Phase, "epoch", next.Epoch, "forced", next.Forced,
 			"peer", max(prev.Peer.Addr, next.Peer.Addr), "reason", next.Reason)
 	}
 	m.replicator.Refresh()
@@ -270,10 +270,10 @@ func (m *Importer) step(ctx context.Context, e ownership.Event, progress *store.
 
 // confirm fails unless this node is still the master and s is still the current state. It proves
 // both by committing s again.
-func (m *Importer) confirm(ctx context.Context, s *ownership.State) error {
+func (m *Importer) confirm(ctx context.Context, s *primacy.State) error {
 	m.commit.Lock()
 	defer m.commit.Unlock()
-	return m.replicator.Submit(ctx, command.OwnershipSet(s, nil))
+	return m.replicator.Submit(ctx, command.PrimacySet(s, nil))
 }
 
 // progress returns the current import record, which the caller must not modify.
@@ -288,7 +288,7 @@ func (m *Importer) server(addr string) *psyncclient.Server {
 
 // verify returns an error unless the server is a valid source of data for this cluster.
 func (m *Importer) verify(ctx context.Context, c *psyncclient.Client) error {
-	if m.state().Peer.Kind == ownership.Holdfast {
+	if m.state().Peer.Kind == primacy.Holdfast {
 		return m.exchanger.verifyPrimary(ctx, c)
 	}
 	info, err := c.Info(ctx, "server")
@@ -317,7 +317,7 @@ func (m *Importer) check(ctx context.Context, master *psyncclient.Client) (strin
 	defer cancel()
 	target := preflight.Target{
 		ID: m.cfg.Cluster.ID(), Login: m.cfg.Settings.Config().MasterUser, Now: m.cfg.Log.Now,
-		Complete: m.state().Phase == ownership.Following, UsedMemory: m.cfg.Store.Used(),
+		Complete: m.state().Phase == primacy.Following, UsedMemory: m.cfg.Store.Used(),
 		Policies: m.cfg.Store.Policies().Names(),
 	}
 	m.cfg.Log.View(0, func(r *store.Reader) {

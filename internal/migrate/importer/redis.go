@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/migrate/replicator"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // redisContact is the part of a contact that is specific to Redis.
@@ -23,7 +23,7 @@ type redisContact struct {
 	addr      string              // of the master
 	master    *psyncclient.Client // nil if no connection was established
 	info      map[string]string   // the master's INFO
-	source    ownership.Source
+	source    primacy.Source
 	sentinels sentinels
 	held      []heldServer // nil until an action needs them
 	// incomplete holds the errors that affect only a replica or a Sentinel, and so do not stop the
@@ -43,55 +43,55 @@ func (r *redisContact) close() {
 }
 
 // pollRedis finds the master of the Redis deployment, and reads its fence and its epoch.
-func (m *Importer) pollRedis(ctx context.Context, s *ownership.State) *contact {
+func (m *Importer) pollRedis(ctx context.Context, s *primacy.State) *contact {
 	r := &redisContact{m: m, addr: s.Peer.Addr, sentinels: m.pollSentinels(ctx, s.Peer)}
-	c := &contact{peer: s.Peer, redis: r, event: ownership.Silent{}}
+	c := &contact{peer: s.Peer, redis: r, event: primacy.Silent{}}
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	if c.err = r.observe(ctx, s); c.err != nil {
 		if isRefusal(c.err) {
-			c.reach = ownership.Denied
+			c.reach = primacy.Denied
 		}
 		c.err = fmt.Errorf("%s: %w", r.addr, c.err)
 		return c
 	}
-	c.master, c.reach, c.event, c.peer.Addr = r.master, ownership.Reached, ownership.Observed{Source: r.source}, r.addr
+	c.master, c.reach, c.event, c.peer.Addr = r.master, primacy.Reached, primacy.Observed{Source: r.source}, r.addr
 	c.paired, c.active = !r.source.Fenced, !r.source.Fenced
 	if s.Forced && !isServer(s.Peer, r.addr) { // the source has failed over since the cutover
-		c.peer.Servers += " " + ownership.List(unfencedServer(r.addr).String())
+		c.peer.Servers += " " + primacy.List(unfencedServer(r.addr).String())
 	}
 	return c
 }
 
-func (r *redisContact) observe(ctx context.Context, s *ownership.State) (err error) {
+func (r *redisContact) observe(ctx context.Context, s *primacy.State) (err error) {
 	// Until the source is fenced, its master is wherever its Sentinels or its operator put it.
 	// Afterward, only the servers that were fenced matter.
-	unfenced := !s.Owner && s.Phase != ownership.Releasing || s.Forced
+	unfenced := !s.HoldsEpoch && s.Phase != primacy.Releasing || s.Forced
 	o, named := &r.source, r.sentinels.majority()
 	o.InService = named != "" && !slices.Contains(r.m.members(), named)
 	if o.InService && (unfenced || isServer(s.Peer, named)) {
 		r.addr = named
 	}
-	switch err := r.connect(ctx, unfenced && s.Peer.Kind != ownership.RedisCluster); {
+	switch err := r.connect(ctx, unfenced && s.Peer.Kind != primacy.RedisCluster); {
 	case err != nil:
 		return err
 	case isHoldfast(r.info) && unfenced:
-		o.Holder = ownership.HeldByOther
+		o.Holder = primacy.HeldByOther
 		return nil
 	case isHoldfast(r.info):
 		return errors.New("the server is a Holdfast node, not Redis")
-	case s.Peer.Limits&ownership.NoFence != 0: // the operator stops the applications instead
-		o.Fenced = s.Owner
+	case s.Peer.Limits&primacy.NoFence != 0: // the operator stops the applications instead
+		o.Fenced = s.HoldsEpoch
 		return nil
 	}
 	settings, err := readSettings(ctx, r.master, r.addr)
-	if err == nil && s.Peer.Limits&ownership.NoEpoch == 0 { // after the fence; see unfence
+	if err == nil && s.Peer.Limits&primacy.NoEpoch == 0 { // after the fence; see unfence
 		o.Epoch, o.Holder, err = r.readEpoch(ctx, r.master)
 	}
 	o.Fenced = settings.replicas == fenceReplicas || upstreamOf(r.info) != ""
 	signed := settings.lag == r.m.fenceLag()
 	if signed && o.Fenced && o.Epoch == 0 { // a restart can lose the record but keep the fence
-		o.Holder = ownership.HeldBySelf
+		o.Holder = primacy.HeldBySelf
 	}
 	if named == "" { // an operator resets only one of the two settings, whereas a restart loses both
 		o.InService = signed && !o.Fenced
@@ -138,10 +138,10 @@ const (
 	epochLibrary = "#!lua name=%[1]s\n" +
 		"redis.register_function{function_name='%[1]s', callback=function() return '%[2]s' end, " +
 		"flags={'no-writes'}, description='%[2]s'}\n"
-	redisOwner = "redis" // the description is this or the owner's cluster ID
+	redisHolder = "redis" // the description is this or the holder's cluster ID
 )
 
-// epochRecords returns the owner of each epoch that the server has recorded.
+// epochRecords returns the holder of each epoch that the server has recorded.
 func epochRecords(ctx context.Context, c *psyncclient.Client) (map[uint64]string, error) {
 	reply, err := c.Do(ctx, "FUNCTION", "LIST", "LIBRARYNAME", replicator.EpochLibraryPrefix+"*")
 	records := map[uint64]string{}
@@ -156,34 +156,34 @@ func epochRecords(ctx context.Context, c *psyncclient.Client) (map[uint64]string
 	return records, err
 }
 
-// readEpoch returns the highest epoch that the server has recorded, and its owner.
-func (r *redisContact) readEpoch(ctx context.Context, c *psyncclient.Client) (epoch uint64, _ ownership.Holder, _ error) {
+// readEpoch returns the highest epoch that the server has recorded, and its holder.
+func (r *redisContact) readEpoch(ctx context.Context, c *psyncclient.Client) (epoch uint64, _ primacy.Holder, _ error) {
 	records, err := epochRecords(ctx, c)
 	for e := range records {
 		epoch = max(epoch, e)
 	}
 	switch records[epoch] {
-	case "", redisOwner:
-		return epoch, ownership.HeldByRedis, err
+	case "", redisHolder:
+		return epoch, primacy.HeldByRedis, err
 	case r.m.cfg.Cluster.ID():
-		return epoch, ownership.HeldBySelf, err
+		return epoch, primacy.HeldBySelf, err
 	}
-	return epoch, ownership.HeldByOther, err
+	return epoch, primacy.HeldByOther, err
 }
 
-// writeEpoch implements ownership.WriteEpoch.
-func (r *redisContact) writeEpoch(ctx context.Context, s *ownership.State) error {
-	if s.Peer.Limits&ownership.NoEpoch != 0 {
+// writeEpoch implements primacy.WriteEpoch.
+func (r *redisContact) writeEpoch(ctx context.Context, s *primacy.State) error {
+	if s.Peer.Limits&primacy.NoEpoch != 0 {
 		return nil
 	}
-	c, owner := r.held[0].Client, redisOwner
-	if s.Owner {
-		owner = r.m.cfg.Cluster.ID()
+	c, holder := r.held[0].Client, redisHolder
+	if s.HoldsEpoch {
+		holder = r.m.cfg.Cluster.ID()
 	}
-	load := []string{"FUNCTION", "LOAD", fmt.Sprintf(epochLibrary, libraryName(s.Epoch), owner)}
+	load := []string{"FUNCTION", "LOAD", fmt.Sprintf(epochLibrary, libraryName(s.Epoch), holder)}
 	_, loadErr := c.Do(ctx, load...)
 	// A master that was just detached may reject writes until its replicas have reconnected.
-	for s.Phase == ownership.Releasing && strings.HasPrefix(fmt.Sprint(loadErr), "NOREPLICAS") && clock.Sleep(ctx, reversePoll) {
+	for s.Phase == primacy.Releasing && strings.HasPrefix(fmt.Sprint(loadErr), "NOREPLICAS") && clock.Sleep(ctx, reversePoll) {
 		_, loadErr = c.Do(ctx, load...)
 	}
 	if err := r.checkEpoch(ctx, s); err != nil {
@@ -198,13 +198,13 @@ func (r *redisContact) writeEpoch(ctx context.Context, s *ownership.State) error
 	return err
 }
 
-// checkEpoch implements ownership.CheckEpoch.
-func (r *redisContact) checkEpoch(ctx context.Context, s *ownership.State) error {
-	if s.Peer.Limits&ownership.NoEpoch != 0 {
+// checkEpoch implements primacy.CheckEpoch.
+func (r *redisContact) checkEpoch(ctx context.Context, s *primacy.State) error {
+	if s.Peer.Limits&primacy.NoEpoch != 0 {
 		return nil
 	}
 	epoch, holder, err := r.readEpoch(ctx, r.held[0].Client)
-	recorded := s.Owner && holder == ownership.HeldBySelf || !s.Owner && holder == ownership.HeldByRedis
+	recorded := s.HoldsEpoch && holder == primacy.HeldBySelf || !s.HoldsEpoch && holder == primacy.HeldByRedis
 	if err == nil && (epoch != s.Epoch || !recorded) {
 		return fmt.Errorf("the Redis server has not recorded this cluster's epoch %d", s.Epoch)
 	}
@@ -216,27 +216,27 @@ func libraryName(epoch uint64) string {
 }
 
 // probe determines how data can be copied from the master, and which safeguards it lacks.
-func (r *redisContact) probe(ctx context.Context, peer *ownership.Peer) error {
+func (r *redisContact) probe(ctx context.Context, peer *primacy.Peer) error {
 	switch mode := r.info["redis_mode"] + r.info["server_mode"]; {
 	case isHoldfast(r.info):
 		return errors.New("it is a Holdfast node; use \"holdfast standby start\" to replicate from another cluster")
 	case mode == "sentinel":
 		return errors.New("it is a Sentinel; use --from-sentinel")
-	case mode == "cluster" && peer.Kind != ownership.RedisCluster:
+	case mode == "cluster" && peer.Kind != primacy.RedisCluster:
 		return errors.New("it belongs to a Redis Cluster; use --from-cluster")
 	}
 	if _, err := r.master.Setting(ctx, minReplicas); psyncclient.IsReply(err) {
-		peer.Limits |= ownership.NoFence | ownership.NoEpoch | ownership.NoRollback
+		peer.Limits |= primacy.NoFence | primacy.NoEpoch | primacy.NoRollback
 	}
 	if _, err := epochRecords(ctx, r.master); psyncclient.IsReply(err) {
-		peer.Limits |= ownership.NoEpoch | ownership.NoRollback
+		peer.Limits |= primacy.NoEpoch | primacy.NoRollback
 	}
-	if peer.Kind == ownership.RedisCluster {
-		peer.Limits |= ownership.NoRollback
+	if peer.Kind == primacy.RedisCluster {
+		peer.Limits |= primacy.NoRollback
 	}
 	// Before 7.0, Redis replicates relative TTLs. Without a fence, the stream has no end.
-	if peer.Kind == ownership.Redis && (number(r.info["redis_version"]) < 7 || peer.Limits&ownership.NoFence != 0) {
-		peer.Kind = ownership.RedisScan
+	if peer.Kind == primacy.Redis && (number(r.info["redis_version"]) < 7 || peer.Limits&primacy.NoFence != 0) {
+		peer.Kind = primacy.RedisScan
 	}
 	return ctx.Err()
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Sentinels announce their view of a master in hello messages, and adopt the view with the highest
@@ -59,7 +59,7 @@ func (list sentinels) majority() (master string) {
 }
 
 // extend adds to peer the Sentinels that the listed ones have discovered.
-func (list sentinels) extend(ctx context.Context, peer ownership.Peer) ownership.Peer {
+func (list sentinels) extend(ctx context.Context, peer primacy.Peer) primacy.Peer {
 	addrs := peer.Nodes.Elements()
 	for _, s := range list {
 		if s.err != nil {
@@ -72,13 +72,13 @@ func (list sentinels) extend(ctx context.Context, peer ownership.Peer) ownership
 			}
 		}
 	}
-	peer.Nodes = ownership.ListOf(addrs...)
+	peer.Nodes = primacy.ListOf(addrs...)
 	return peer
 }
 
 // checkAnnounced returns an error unless the peer's Sentinels, if any, can use the addresses that
 // this cluster announces. Sentinels ignore host names, or replace them with IP addresses.
-func (m *Importer) checkAnnounced(peer ownership.Peer) error {
+func (m *Importer) checkAnnounced(peer primacy.Peer) error {
 	if own := m.cfg.Settings.Config(); peer.ID != "" && own.NodesUseTLS() && own.Port != 0 {
 		return errors.New("the Sentinels use TLS, but would be pointed at this cluster's plaintext port; set port 0 on all nodes")
 	}
@@ -92,7 +92,7 @@ func (m *Importer) checkAnnounced(peer ownership.Peer) error {
 }
 
 // pollSentinels asks each of the peer's Sentinels for the master. The caller must close the result.
-func (m *Importer) pollSentinels(ctx context.Context, peer ownership.Peer) sentinels {
+func (m *Importer) pollSentinels(ctx context.Context, peer primacy.Peer) sentinels {
 	addrs := peer.Nodes.Elements()
 	list := make(sentinels, len(addrs))
 	parallel(len(addrs), func(i int) error {
@@ -162,20 +162,20 @@ func (s *sentinel) list(ctx context.Context, what string, healthy bool) (addrs [
 	return addrs, err
 }
 
-// redirect implements ownership.Redirect and ownership.Advertise. It leaves alone any Sentinel that
+// redirect implements primacy.Redirect and primacy.Advertise. It leaves alone any Sentinel that
 // an operator has pointed at a server that belongs to neither side.
-func (r *redisContact) redirect(ctx context.Context, s *ownership.State, a ownership.Action) error {
+func (r *redisContact) redirect(ctx context.Context, s *primacy.State, a primacy.Action) error {
 	self, ok := r.m.cfg.Cluster.Master()
 	if !ok {
 		return errNoMaster
 	}
 	members := r.m.members()
-	if a == ownership.Advertise && !slices.Contains(members, r.sentinels.majority()) {
+	if a == primacy.Advertise && !slices.Contains(members, r.sentinels.majority()) {
 		return nil
 	}
 	isMember := func(addr string) bool { return slices.Contains(members, addr) }
 	target, retired := r.addr, isMember
-	if s.Owner {
+	if s.HoldsEpoch {
 		target, retired = dataAddr(&self), func(addr string) bool { return isServer(s.Peer, addr) }
 	}
 	var errs []error

@@ -10,16 +10,16 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // report records the outcome of a round for Problem, and logs each new problem once.
 func (m *Importer) report(c *contact) {
 	s, err := m.state(), c.err
 	switch {
-	case s.Phase == ownership.Primary && c.redis != nil && s.Confirmed && c.master == nil:
+	case s.Phase == primacy.Primary && c.redis != nil && s.Confirmed && c.master == nil:
 		err = nil // the operator is expected to shut down Redis
-	case s.Phase == ownership.Primary && c.redis == nil:
+	case s.Phase == primacy.Primary && c.redis == nil:
 		err = m.standbyProblem(err)
 	}
 	if err == nil {
@@ -50,13 +50,13 @@ func (m *Importer) standbyProblem(pollErr error) error {
 // reports problems.
 func (m *Importer) Problem() string {
 	s := m.state()
-	if !m.cfg.Log.IsMaster() || s.Peer.Kind == ownership.None {
+	if !m.cfg.Log.IsMaster() || s.Peer.Kind == primacy.None {
 		return ""
 	}
 	if text := m.problem.Load(); text != nil {
 		return *text
 	}
-	if s.Phase == ownership.Primary && s.Peer.Kind == ownership.Holdfast && m.exchanger.recent() == nil {
+	if s.Phase == primacy.Primary && s.Peer.Kind == primacy.Holdfast && m.exchanger.recent() == nil {
 		return "the master has not heard from the other cluster yet" // it may not have polled yet
 	}
 	if err := m.replicator.Problem(); err != nil && s.Replicating() && m.progress().Halted == "" {
@@ -84,7 +84,7 @@ func (m *Importer) Status(context.Context) (list []adminapi.Pair) {
 	add("reason", s.Reason)
 	add("cluster", m.cfg.Cluster.ID())
 	add("epoch", strconv.FormatUint(s.Epoch, 10))
-	if s.Peer.Kind != ownership.None {
+	if s.Peer.Kind != primacy.None {
 		add("peer", s.Peer.Addr)
 		add("confirmed", map[bool]string{true: "yes", false: "no"}[s.Confirmed])
 	}
@@ -93,7 +93,7 @@ func (m *Importer) Status(context.Context) (list []adminapi.Pair) {
 	}
 	if s.Replicating() {
 		add("keys-copied", strconv.FormatInt(p.Keys, 10))
-		if s.Phase == ownership.Following && !s.Peer.Kind.Streams() && m.cfg.Log.IsMaster() && m.Problem() == "" {
+		if s.Phase == primacy.Following && !s.Peer.Kind.Streams() && m.cfg.Log.IsMaster() && m.Problem() == "" {
 			add("final-scan", m.replicator.PassDuration().String()) // how long a cutover would block writes
 		}
 		add("preflight", strings.ReplaceAll(p.Findings, "\n", " "))
@@ -131,22 +131,22 @@ func (m *Importer) describeLoss() string {
 
 // nextStep tells the operator how to proceed from the current state.
 func (m *Importer) nextStep() string {
-	return status.DescribeOwnership(m.state(), m.progress(), "", m.cfg.Log.Now()).NextStep()
+	return status.DescribePrimacy(m.state(), m.progress(), "", m.cfg.Log.Now()).NextStep()
 }
 
 // explain adds a remedy to an error of the state machine.
 func (m *Importer) explain(err error) error {
 	s := m.state()
 	switch {
-	case errors.Is(err, ownership.ErrUnreplicated):
+	case errors.Is(err, primacy.ErrUnreplicated):
 		return fmt.Errorf(`%w. Save them with "holdfast backup save LOCATION" if you need them, and repeat the command with --discard (DISCARD)`, err)
-	case errors.Is(err, ownership.ErrPaired):
+	case errors.Is(err, primacy.ErrPaired):
 		return fmt.Errorf("%w. Its peer is at %s. %s", err, s.Peer.Addr, m.nextStep())
-	case errors.Is(err, ownership.ErrPeerPaired):
+	case errors.Is(err, primacy.ErrPeerPaired):
 		return fmt.Errorf(`%w. Run "holdfast standby dissolve" or "holdfast import finish" on the source first`, err)
-	case errors.Is(err, ownership.ErrPhase):
+	case errors.Is(err, primacy.ErrPhase):
 		return fmt.Errorf("%w (%s). %s", err, s.Phase, m.nextStep())
-	case errors.Is(err, ownership.ErrPeerActive), errors.Is(err, ownership.ErrUnconfirmed):
+	case errors.Is(err, primacy.ErrPeerActive), errors.Is(err, primacy.ErrUnconfirmed):
 		return fmt.Errorf("%w. %s", err, m.nextStep())
 	}
 	return err

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // databases is the number of databases that an AOF may use.
@@ -94,7 +94,7 @@ func replayParts(ctx context.Context, parts []part) (*Data, error) {
 	// Redis 6 need. As in Redis, no keys expire, because the AOF records their deletion explicitly.
 	p.store.Update(clock.System{}.WallMilli(), 0, func(tx *store.Tx) {
 		tx.Begin(0)
-		tx.SetOwnership(&ownership.State{Phase: ownership.Syncing})
+		tx.SetPrimacy(&primacy.State{Phase: primacy.Syncing})
 		tx.ChangeSystem(func(s *store.System) {
 			s.Settings = store.Settings{Databases: databases, MaxEntryBytes: maxValue, MaxBulkBytes: maxValue}
 			s.Level = math.MaxInt // there are no peers, so every command is available

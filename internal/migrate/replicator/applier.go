@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Redis replicates commands rather than their results. A single step can therefore exceed the size
@@ -210,7 +210,7 @@ func (r *Replicator) newScratch(names map[dbKey]bool) *store.Store {
 		tx.ChangeSystem(func(own *store.System) {
 			own.Settings, own.Level, own.HashSeed = sys.Settings, sys.Level, sys.HashSeed
 		})
-		tx.SetOwnership(&ownership.State{Phase: ownership.Syncing})
+		tx.SetPrimacy(&primacy.State{Phase: primacy.Syncing})
 		tx.SetImport(&store.Import{})
 		for name := range names {
 			if k, size := peek(r.cfg.Store, name); size > 0 {

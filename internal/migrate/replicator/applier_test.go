@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // P1: Commands that exceed the work limit of a log entry are applied exactly once, even while the
@@ -21,7 +21,7 @@ func TestExpensiveCommandsAreAppliedOnce(t *testing.T) {
 	addr := testkit.StartRedis(t, "--databases", "20").Addr()
 	testkit.MustDial(t, addr).MustDo(t, "EVAL", "for i = 1, 1000 do redis.call('SADD', 's', 'member' .. i) end", "0")
 	run(t, addr, "RPUSH list a")
-	c := following(t, ownership.Redis, addr)
+	c := following(t, primacy.Redis, addr)
 	ctx, cancel := context.WithCancel(t.Context())
 	var updates sync.WaitGroup
 	updates.Go(func() {
@@ -52,7 +52,7 @@ func TestStandbyAppliesLargeStream(t *testing.T) {
 	t.Parallel()
 	addr, _ := startPrimary(t, t.TempDir())
 	fillCollections(t, addr)
-	c := following(t, ownership.Holdfast, addr)
+	c := following(t, primacy.Holdfast, addr)
 	run(t, addr, "COPY stream copy", "XREADGROUP GROUP g d COUNT 5 STREAMS copy >", "XADD copy MAXLEN 3 * f v")
 	c.checkEqual()
 	if syncs := info(t, addr, "sync_full"); syncs != "1" {
@@ -83,7 +83,7 @@ func TestMemoryBudgetForcesFullSync(t *testing.T) {
 			testkit.MustDial(t, addr).MustDo(t, "EVAL", "for i = 1, 35 do redis.call('RPUSH', 'list', string.rep('x', 100000)) end", "0")
 			c := newCluster(t)
 			c.budget = 4 << 20
-			c.start(ownership.Redis, addr)
+			c.start(primacy.Redis, addr)
 			c.drain()
 			run(t, addr, append(append([]string{"MULTI"}, lines...), "EXEC")...)
 			c.checkEqual()
@@ -99,7 +99,7 @@ func TestMemoryBudgetForcesFullSync(t *testing.T) {
 func TestStepInDoubtIsAppliedOnce(t *testing.T) {
 	t.Parallel()
 	addr := testkit.StartRedis(t).Addr()
-	c := following(t, ownership.Redis, addr)
+	c := following(t, primacy.Redis, addr)
 	var late [][]byte
 	var applied atomic.Bool
 	c.onOperation(func(op [][]byte) bool {
@@ -142,9 +142,9 @@ func (c *cluster) pauseAt(prefix string, n int, write func()) {
 		cleanup, _ := c.Pause(c.t.Context())
 		paused <- cleanup
 	}()
-	awaitInfo(c.t, c.store.Ownership().Peer.Addr, "connected_slaves", "0")
+	awaitInfo(c.t, c.store.Primacy().Peer.Addr, "connected_slaves", "0")
 	close(proceed)
-	c.setOwnership(func(s *ownership.State) { s.Phase = ownership.Primary }, nil, <-paused...)
+	c.setPrimacy(func(s *primacy.State) { s.Phase = primacy.Primary }, nil, <-paused...)
 }
 
 const stagedPrefix = "holdfast:staged"
@@ -154,7 +154,7 @@ func TestPauseDiscardsStagedTransaction(t *testing.T) {
 	t.Parallel()
 	addr := testkit.StartRedis(t).Addr()
 	run(t, addr, "MSET k1 old k2 old gone old")
-	c, before := following(t, ownership.Redis, addr), sourceKeys(t, addr)
+	c, before := following(t, primacy.Redis, addr), sourceKeys(t, addr)
 	c.pauseAt(stagedPrefix, 1, func() { setKeys(t, addr, 8, 600_000, "x") })
 	if c.checkKeys(before); c.store.Import().Copying {
 		t.Error("the record says Copying")
@@ -167,7 +167,7 @@ func TestPauseCompletesTransactionInParts(t *testing.T) {
 	t.Parallel()
 	addr := testkit.StartRedis(t).Addr()
 	run(t, addr, "SET gone old")
-	c := following(t, ownership.Redis, addr)
+	c := following(t, primacy.Redis, addr)
 	c.pauseAt("k", 2, func() {
 		setKeys(t, addr, 10_001, 400, "x")
 		testkit.Eventually(t, timeout, "the record says Copying", func() error {
@@ -184,7 +184,7 @@ func TestPauseDiscardsStagedCollection(t *testing.T) {
 	t.Parallel()
 	addr := testkit.StartRedis(t, "--rdbcompression", "no").Addr()
 	run(t, addr, "HSET hash f v", "SADD set m", "ZADD zset 1 m", "RPUSH list e")
-	c, before := following(t, ownership.Redis, addr), sourceKeys(t, addr)
+	c, before := following(t, primacy.Redis, addr), sourceKeys(t, addr)
 	_, resume := c.Pause(c.t.Context())
 	fillCollections(t, addr) // overflows the backlog
 	c.pauseAt(stagedPrefix, 1, resume)
@@ -198,7 +198,7 @@ func TestStagedTransactionSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	addr := testkit.StartRedis(t, "--repl-backlog-size", "16mb").Addr()
 	run(t, addr, "SELECT 1", "SET k v")
-	c := following(t, ownership.Redis, addr)
+	c := following(t, primacy.Redis, addr)
 	var failed atomic.Bool
 	c.onOperation(func(op [][]byte) bool { return mentions(op, "RENAME") && !failed.Swap(true) })
 	setKeys(t, addr, 8, 600_000, "x")

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Flush returns the effects that delete all keys and function libraries.
@@ -34,7 +34,7 @@ func (s *session) fullSync(ctx context.Context, link *psyncclient.Link, mark str
 	at := link.Position()
 	err := s.update(ctx, func(next *store.Import) error {
 		if !link.Changes {
-			if s.target.kind == ownership.Holdfast && hasPosition(next.Mark) {
+			if s.target.kind == primacy.Holdfast && hasPosition(next.Mark) {
 				return haltf("the primary cluster has reverted to an earlier state, and lacks writes that this cluster has")
 			}
 			next.Mark = mark
@@ -292,7 +292,7 @@ func (s *librarySet) add(code []byte) error {
 }
 
 // EpochLibraryPrefix begins the names of the function libraries in which a Redis server records the
-// ownership epoch. These libraries are never imported.
+// epoch. These libraries are never imported.
 const EpochLibraryPrefix = "holdfast_epoch_"
 
 // IsEpochLibrary reports whether code is the source code of an epoch library.
@@ -330,7 +330,7 @@ func unsupported(what string) error { return haltf("%w: %s", ErrUnsupported, wha
 // Survey reads all data of a Redis peer without importing it, and returns an error that lists
 // whatever is unsupported. If the peer's kind is Redis and the peer refuses PSYNC, the error wraps
 // psyncclient.ErrRefused.
-func (r *Replicator) Survey(ctx context.Context, peer ownership.Peer) error {
+func (r *Replicator) Survey(ctx context.Context, peer primacy.Peer) error {
 	const maxReasons = 30 // module names come from the source, so their number is unbounded
 	var libraries librarySet
 	counts, counted := map[string]int{}, false
@@ -360,7 +360,7 @@ func (r *Replicator) Survey(ctx context.Context, peer ownership.Peer) error {
 }
 
 // readAll calls fn with the libraries and keys of a Redis peer.
-func (r *Replicator) readAll(ctx context.Context, peer ownership.Peer, fn func(rec *rdb.Record) error) error {
+func (r *Replicator) readAll(ctx context.Context, peer primacy.Peer, fn func(rec *rdb.Record) error) error {
 	if !peer.Kind.Streams() {
 		return r.scanSource(ctx, peer.Kind, peer.Addr, nil, fn)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/migrate/replicator"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // P1: The cluster has all keys and TTLs of the source, and applies later changes.
@@ -49,7 +49,7 @@ func TestKeysAreCopiedAndUpdated(t *testing.T) {
 func TestStreamsAreUpdated(t *testing.T) {
 	t.Parallel()
 	addr := testkit.StartRedis(t, "--stream-node-max-entries", "3").Addr()
-	c := following(t, ownership.Redis, addr)
+	c := following(t, primacy.Redis, addr)
 	for _, trim := range []string{"MAXLEN ~ 4", "MINID ~ 17", "MAXLEN ~ 0 LIMIT 4", "MINID ~ 99 LIMIT 7", "MINID ~ 99"} {
 		run(t, addr, "DEL s", "XGROUP CREATE s g 0 MKSTREAM")
 		for i := range 20 {
@@ -69,10 +69,10 @@ func TestStreamsAreUpdated(t *testing.T) {
 func TestScanDeletesExpiredKeys(t *testing.T) {
 	t.Parallel()
 	addr := testkit.StartRedis(t).Addr()
-	c := following(t, ownership.RedisScan, addr)
+	c := following(t, primacy.RedisScan, addr)
 	_, resume := c.Pause(c.t.Context())
 	expired := command.Effect{Args: bytes.Fields([]byte("SET k v PXAT 1"))}
-	if c.setOwnership(func(*ownership.State) {}, nil, expired); len(c.keys()) != 1 {
+	if c.setPrimacy(func(*primacy.State) {}, nil, expired); len(c.keys()) != 1 {
 		t.Fatal("the expired key was not stored")
 	}
 	resume()
@@ -91,7 +91,7 @@ func TestRedisClusterIsScanned(t *testing.T) {
 		addrs, meet = append(addrs, r.Addr()), fmt.Sprint("CLUSTER MEET 127.0.0.1 ", r.Port, " ", bus)
 	}
 	c := newCluster(t)
-	if err := c.Survey(t.Context(), ownership.Peer{Kind: ownership.RedisCluster, Addr: addrs[0]}); !strings.Contains(fmt.Sprint(err), "slot 0") {
+	if err := c.Survey(t.Context(), primacy.Peer{Kind: primacy.RedisCluster, Addr: addrs[0]}); !strings.Contains(fmt.Sprint(err), "slot 0") {
 		t.Errorf("got %v for a cluster with unassigned slots", err)
 	}
 	run(t, addrs[0], meet)
@@ -104,7 +104,7 @@ func TestRedisClusterIsScanned(t *testing.T) {
 	}
 	run(t, addrs[0], "SET a 1", "SET d 1")
 	run(t, addrs[1], "SET b 1", "SET c 1")
-	c.start(ownership.RedisCluster, addrs[0])
+	c.start(primacy.RedisCluster, addrs[0])
 	c.drain()
 	run(t, addrs[0], "DEL d")
 	run(t, addrs[1], "DEL c")
@@ -151,7 +151,7 @@ func TestLargeCollectionsAreCopiedInParts(t *testing.T) {
 			t.Parallel()
 			addr := testkit.StartRedis(t, "--rdbcompression", "no").Addr()
 			fillCollections(t, addr)
-			c, peer := newCluster(t), ownership.Peer{Kind: kind, Addr: addr}
+			c, peer := newCluster(t), primacy.Peer{Kind: kind, Addr: addr}
 			c.budget = 2 << 20
 			if !kind.Streams() {
 				if err := c.Survey(t.Context(), peer); !errors.Is(err, replicator.ErrUnsupported) {
@@ -180,7 +180,7 @@ func TestUnsupportedDataIsListedAndHaltsReplication(t *testing.T) {
 			c, long := following(t, kind, addr), strings.Repeat("x", 1<<20)
 			run(t, addr, "PFADD h a", "PFDEBUG TODENSE h") // the first thing that a PSYNC source sends
 			run(t, addr, "XGROUP CREATE a "+long[:513]+" 0 MKSTREAM", "COPY a b", "SADD long 1"+long+" 2"+long, "SELECT 17", "SET k v")
-			err := c.Survey(t.Context(), ownership.Peer{Kind: kind, Addr: addr})
+			err := c.Survey(t.Context(), primacy.Peer{Kind: kind, Addr: addr})
 			for _, want := range []string{"2 × stream", "1 × string or element larger than max-entry-bytes", "1 × key in a database"} {
 				if !errors.Is(err, replicator.ErrUnsupported) || !strings.Contains(err.Error(), want) {
 					t.Errorf("got %v, want %q", err, want)
@@ -193,7 +193,7 @@ func TestUnsupportedDataIsListedAndHaltsReplication(t *testing.T) {
 
 func TestSurveyReportsRefusedPSYNC(t *testing.T) {
 	t.Parallel()
-	peer := ownership.Peer{Kind: ownership.Redis, Addr: testkit.StartRedis(t, "--rename-command", "PSYNC", "").Addr()}
+	peer := primacy.Peer{Kind: primacy.Redis, Addr: testkit.StartRedis(t, "--rename-command", "PSYNC", "").Addr()}
 	if err := newCluster(t).Survey(t.Context(), peer); !errors.Is(err, psyncclient.ErrRefused) {
 		t.Errorf("got %v, want %v", err, psyncclient.ErrRefused)
 	}
@@ -253,7 +253,7 @@ func TestLibrariesAreReplacedTogether(t *testing.T) {
 			}
 			return false
 		})
-		c.start(ownership.Redis, addr)
+		c.start(primacy.Redis, addr)
 		if c.drain(); len(c.libraries()) != libraries || (operations.Load() == 1) != atomically {
 			t.Errorf("%d of %d libraries were loaded in %d operations", len(c.libraries()), libraries, operations.Load())
 		}
@@ -298,7 +298,7 @@ func TestVerifyGuardsReplication(t *testing.T) {
 func TestSubmitWrapsTheReply(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	if err := c.Replicator.Submit(t.Context(), command.OwnershipSet(&ownership.State{}, nil)); !errors.Is(err, resp.ErrSyntax) {
+	if err := c.Replicator.Submit(t.Context(), command.PrimacySet(&primacy.State{}, nil)); !errors.Is(err, resp.ErrSyntax) {
 		t.Errorf("got %v, want %v", err, resp.ErrSyntax)
 	}
 }

@@ -26,7 +26,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/leak"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 func TestMain(m *testing.M) {
@@ -79,7 +79,7 @@ func newCluster(t *testing.T) *cluster {
 }
 
 // following returns a cluster that has copied the source.
-func following(t *testing.T, kind ownership.Kind, addr string) *cluster {
+func following(t *testing.T, kind primacy.Kind, addr string) *cluster {
 	t.Helper()
 	c := newCluster(t)
 	c.start(kind, addr)
@@ -142,36 +142,36 @@ func (c *cluster) failOver() {
 	c.Replicator, c.stop = r, func() { cancel(); running.Wait() }
 }
 
-func (c *cluster) setOwnership(change func(s *ownership.State), progress *store.Import, effects ...command.Effect) {
+func (c *cluster) setPrimacy(change func(s *primacy.State), progress *store.Import, effects ...command.Effect) {
 	c.t.Helper()
-	var next ownership.State
-	if current := c.store.Ownership(); current != nil {
+	var next primacy.State
+	if current := c.store.Primacy(); current != nil {
 		next = *current
 	}
 	change(&next)
-	if err := c.Replicator.Submit(c.t.Context(), command.OwnershipSet(&next, progress, effects...)); err != nil {
+	if err := c.Replicator.Submit(c.t.Context(), command.PrimacySet(&next, progress, effects...)); err != nil {
 		c.t.Fatal(err)
 	}
 	c.Refresh()
 }
 
 // start starts a new import.
-func (c *cluster) start(kind ownership.Kind, addr string) {
+func (c *cluster) start(kind primacy.Kind, addr string) {
 	c.t.Helper()
-	c.setOwnership(func(s *ownership.State) {
-		s.Phase, s.Peer = ownership.Syncing, ownership.Peer{Kind: kind, Addr: addr}
+	c.setPrimacy(func(s *primacy.State) {
+		s.Phase, s.Peer = primacy.Syncing, primacy.Peer{Kind: kind, Addr: addr}
 	}, &store.Import{Copying: true})
 }
 
 // repoint changes the source's address, as after a failover of the source.
 func (c *cluster) repoint(addr string) {
 	c.t.Helper()
-	c.setOwnership(func(s *ownership.State) { s.Peer.Addr = addr }, nil)
+	c.setPrimacy(func(s *primacy.State) { s.Peer.Addr = addr }, nil)
 }
 
 func (c *cluster) connect() *psyncclient.Client {
 	c.t.Helper()
-	conn, err := server(c.store.Ownership().Peer.Addr).Connect(c.t.Context())
+	conn, err := server(c.store.Primacy().Peer.Addr).Connect(c.t.Context())
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -197,12 +197,12 @@ func (c *cluster) drain() {
 func (c *cluster) checkEqual() {
 	c.t.Helper()
 	c.drain()
-	if !c.store.Ownership().Peer.Kind.Streams() { // the next pass may be staging a value
+	if !c.store.Primacy().Peer.Kind.Streams() { // the next pass may be staging a value
 		cleanup, resume := c.Pause(c.t.Context())
 		defer resume()
-		c.setOwnership(func(*ownership.State) {}, nil, cleanup...)
+		c.setPrimacy(func(*primacy.State) {}, nil, cleanup...)
 	}
-	c.checkKeys(sourceKeys(c.t, c.store.Ownership().Peer.Addr))
+	c.checkKeys(sourceKeys(c.t, c.store.Primacy().Peer.Addr))
 }
 
 func (c *cluster) checkKeys(want map[string]string) {
@@ -342,4 +342,4 @@ func restart(t *testing.T, r *testkit.Redis) {
 }
 
 // redisKinds names the ways to replicate a single Redis server.
-var redisKinds = map[string]ownership.Kind{"stream": ownership.Redis, "scan": ownership.RedisScan}
+var redisKinds = map[string]primacy.Kind{"stream": primacy.Redis, "scan": primacy.RedisScan}

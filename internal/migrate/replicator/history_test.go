@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/node"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // P1: If Redis restarts without writes that the cluster has, replication halts and keeps the keys,
@@ -48,7 +48,7 @@ func TestUnrelatedRedisHaltsReplication(t *testing.T) {
 	t.Parallel()
 	addr := testkit.StartRedis(t).Addr()
 	run(t, addr, "SET k v")
-	c := following(t, ownership.Redis, addr)
+	c := following(t, primacy.Redis, addr)
 	c.repoint(testkit.StartRedis(t).Addr())
 	c.checkHalts("different replication history")
 	c.checkKeys(sourceKeys(t, addr))
@@ -82,7 +82,7 @@ func TestReplicationContinuesIfNothingWasLost(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := testkit.StartRedis(t, "--repl-backlog-size", "16kb")
-			c := following(t, ownership.Redis, r.Addr())
+			c := following(t, primacy.Redis, r.Addr())
 			run(t, r.Addr(), "SET stale v", "INCR n")
 			c.drain()
 			c.stop()
@@ -166,7 +166,7 @@ func TestStandbyHaltsOnlyIfPrimaryLostWrites(t *testing.T) {
 	run(t, addr, "MSET unchanged v stale v")
 	c := newCluster(t)
 	c.budget = 2 << 20
-	c.start(ownership.Holdfast, addr)
+	c.start(primacy.Holdfast, addr)
 	c.awaitMark()
 	stop()
 	if err := os.CopyFS(snapshot, os.DirFS(dir)); err != nil {
@@ -188,7 +188,7 @@ func TestStandbyHaltsOnlyIfPrimaryLostWrites(t *testing.T) {
 		addr, _ = startPrimary(t, dir)
 		record := *c.store.Import()
 		record.Halted = ""
-		c.setOwnership(func(s *ownership.State) { s.Peer.Addr = addr }, &record)
+		c.setPrimacy(func(s *primacy.State) { s.Peer.Addr = addr }, &record)
 		c.failOver()
 		c.checkHalts(reason)
 		c.checkKeys(want)

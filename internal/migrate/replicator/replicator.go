@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Config holds the dependencies of a Replicator. All fields are required.
@@ -95,7 +95,7 @@ type status struct {
 // target describes what a session replicates. The session ends when any field changes. The zero
 // target means that there is nothing to replicate.
 type target struct {
-	kind ownership.Kind
+	kind primacy.Kind
 	addr string
 	term uint64
 	// generation identifies an import record across its updates, because replacing the record adds
@@ -143,7 +143,7 @@ func (r *Replicator) Run(ctx context.Context) error {
 	return nil
 }
 
-// Refresh must be called on every heartbeat and after every change of ownership. If the node's
+// Refresh must be called on every heartbeat and after every primacy state change. If the node's
 // role, the peer's address or the import has changed, it restarts replication. It does not block.
 func (r *Replicator) Refresh() {
 	r.setStatus(func(st *status) {
@@ -156,7 +156,7 @@ func (r *Replicator) Refresh() {
 
 // currentTarget returns what this node should replicate, or the zero target and the reason.
 func (r *Replicator) currentTarget() (target, error) {
-	switch state, record := r.cfg.Store.Ownership(), r.cfg.Store.Import(); {
+	switch state, record := r.cfg.Store.Primacy(), r.cfg.Store.Import(); {
 	case !state.Replicating() || record == nil:
 		return target{}, errInactive
 	case record.Halted != "":
@@ -246,14 +246,14 @@ func (r *Replicator) Drain(ctx context.Context, c *psyncclient.Client) (err erro
 }
 
 // drainStream calls catchUp until a session is following the source's current stream.
-func (r *Replicator) drainStream(ctx context.Context, c *psyncclient.Client, kind ownership.Kind) error {
+func (r *Replicator) drainStream(ctx context.Context, c *psyncclient.Client, kind primacy.Kind) error {
 	const reconnectPoll = 50 * time.Millisecond // each attempt queries the source
 	wake.Notify(r.wake)                         // skip the backoff
 	for {
 		_, err := r.catchUp(ctx, c)
 		// A fenced cluster does not report itself as a master, and has no stream until a session
 		// starts.
-		noStream := kind == ownership.Holdfast && errors.Is(err, psyncclient.ErrNoMaster)
+		noStream := kind == primacy.Holdfast && errors.Is(err, psyncclient.ErrNoMaster)
 		if !noStream && !errors.Is(err, errOtherStream) {
 			return err
 		}
@@ -310,7 +310,7 @@ func (r *Replicator) Update(ctx context.Context, fn func(next *store.Import) err
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	record := r.cfg.Store.Import()
-	if record == nil || !r.cfg.Store.Ownership().Replicating() {
+	if record == nil || !r.cfg.Store.Primacy().Replicating() {
 		return errInactive
 	}
 	next := *record

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Some sources cannot be followed with PSYNC: managed services refuse it, Redis before 7.0
@@ -154,14 +154,14 @@ type mastersCheck func(ctx context.Context, seed *psyncclient.Client, masters ma
 
 // scanSource calls fn with the libraries of a Redis deployment, and at least once with every key
 // that exists throughout the call. It first calls check, unless that is nil.
-func (r *Replicator) scanSource(ctx context.Context, kind ownership.Kind, addr string, check mastersCheck, fn func(rec *rdb.Record) error) error {
+func (r *Replicator) scanSource(ctx context.Context, kind primacy.Kind, addr string, check mastersCheck, fn func(rec *rdb.Record) error) error {
 	seed, err := r.cfg.Server(addr).Connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer seed.Close()
 	before, masters := layout{masters: []string{addr}}, map[string]*psyncclient.Client{}
-	if kind == ownership.RedisCluster {
+	if kind == primacy.RedisCluster {
 		if before, err = clusterLayout(ctx, seed, addr); err != nil {
 			return err
 		}
@@ -187,7 +187,7 @@ func (r *Replicator) scanSource(ctx context.Context, kind ownership.Kind, addr s
 			return fmt.Errorf("%s: %w", master, err)
 		}
 	}
-	if kind != ownership.RedisCluster {
+	if kind != primacy.RedisCluster {
 		return nil
 	}
 	after, err := clusterLayout(ctx, seed, addr)
@@ -217,7 +217,7 @@ func scanLibraries(ctx context.Context, c *psyncclient.Client, fn func(rec *rdb.
 }
 
 // scanServer calls fn with the keys of each database that is not empty.
-func (r *Replicator) scanServer(ctx context.Context, c *psyncclient.Client, kind ownership.Kind, fn func(rec *rdb.Record) error) error {
+func (r *Replicator) scanServer(ctx context.Context, c *psyncclient.Client, kind primacy.Kind, fn func(rec *rdb.Record) error) error {
 	c.SetMaxReply(r.cfg.Memory.Budget())
 	keyspace, err := c.Info(ctx, "keyspace")
 	for name := range keyspace {
@@ -228,7 +228,7 @@ func (r *Replicator) scanServer(ctx context.Context, c *psyncclient.Client, kind
 	if errors.Is(err, resp.ErrMalformed) { // a reply exceeds the limit
 		return unsupported(fmt.Sprintf("a value is larger than the %d bytes that a scan can read (see memory-limit)", r.cfg.Memory.Budget()))
 	}
-	if err != nil || kind != ownership.RedisCluster {
+	if err != nil || kind != primacy.RedisCluster {
 		return err
 	}
 	nodes, err := c.Do(ctx, "CLUSTER", "NODES") // marks the slots that are leaving this node

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // session is one attempt to replicate from a target. At most one session runs at a time. Before it
@@ -199,7 +199,7 @@ func (s *session) resumePosition(record *store.Import, now int64) psyncclient.Po
 	if !record.Copying {
 		from.History, from.Offset, from.DB = record.ReplicationID, record.Offset, record.DB
 	}
-	if s.target.kind == ownership.Holdfast {
+	if s.target.kind == primacy.Holdfast {
 		from.Mark = record.Mark
 		for _, db := range s.cfg.Store.Stats(now).Databases {
 			from.Keys += db.Keys
@@ -295,7 +295,7 @@ func isBusy(err error) bool {
 // checkHistory returns a haltError if a streaming source may lack writes that this cluster has.
 // Otherwise it returns a mark that identifies the source but no position.
 func (s *session) checkHistory(ctx context.Context, c *psyncclient.Client, record *store.Import) (mark string, err error) {
-	if s.target.kind == ownership.Holdfast {
+	if s.target.kind == primacy.Holdfast {
 		info, err := c.Info(ctx, "replication")
 		if err != nil {
 			return "", err

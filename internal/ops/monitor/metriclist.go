@@ -50,7 +50,7 @@ var metrics = []metric{
 
 	{"holdfast_standby_behind_seconds", "Replication lag behind the primary cluster or the source of a live import; -1 during a full sync, and 0 if this cluster is not replicating.", gauge, func(s *sample) float64 { return s.standbyLag() }},
 	{"holdfast_fenced", "1 while this cluster is fenced or is rolling back to Redis, and so rejects reads and writes.", gauge, func(s *sample) float64 { return boolValue(s.fenced()) }},
-	{"holdfast_peer_problem", "1 while an import or a standby pair needs attention: the peer is unreachable, rejects the login or is not fenced yet, or replication has halted. Only the master detects all of these.", gauge, func(s *sample) float64 { return boolValue(s.m.ownership().HasProblem()) }},
+	{"holdfast_peer_problem", "1 while an import or a standby pair needs attention: the peer is unreachable, rejects the login or is not fenced yet, or replication has halted. Only the master detects all of these.", gauge, func(s *sample) float64 { return boolValue(s.m.primacy().HasProblem()) }},
 	{"holdfast_preflight_findings", "Number of preflight findings that block a cutover or promotion.", gauge, func(s *sample) float64 { return s.findings() }},
 
 	{"holdfast_raft_term", "Current Raft term of this node.", gauge, func(s *sample) float64 { return float64(s.raft.Term) }},
@@ -126,7 +126,7 @@ var families = []family{
 		"role", "redis_version", "redis_mode", "maxmemory_policy", "tcp_port", "run_id", "holdfast_version", "node_id", "cluster_id",
 	}, func(s *sample, send func(float64, ...string)) {
 		c := s.m.cfg.Settings.Config()
-		send(1, roleName(s.role.Master && s.m.cfg.Store.Ownership().Writable()), command.RedisVersion, "standalone", c.MaxMemoryPolicy, strconv.Itoa(c.Port),
+		send(1, roleName(s.role.Master && s.m.cfg.Store.Primacy().Writable()), command.RedisVersion, "standalone", c.MaxMemoryPolicy, strconv.Itoa(c.Port),
 			s.m.cfg.Members.Self().RunID, s.m.cfg.Members.Self().Version, s.view.Self, s.view.Cluster)
 	}},
 	{"holdfast_backup_restorable_timestamp_seconds", "Newest instant that the backups can restore, in seconds since the Unix epoch; 0 if none is known. Present only on the master, and only if backup-to is set.", nil, func(s *sample, send func(float64, ...string)) {

@@ -63,10 +63,10 @@ func (s *sample) skew() float64 {
 }
 
 func (s *sample) standbyLag() float64 {
-	switch o := s.m.ownership(); {
-	case o != nil && o.Behind != nil:
-		return float64(*o.Behind) / 1000
-	case s.m.cfg.Store.Ownership().Replicating():
+	switch p := s.m.primacy(); {
+	case p != nil && p.Behind != nil:
+		return float64(*p.Behind) / 1000
+	case s.m.cfg.Store.Primacy().Replicating():
 		return -1
 	default:
 		return 0
@@ -74,13 +74,13 @@ func (s *sample) standbyLag() float64 {
 }
 
 func (s *sample) fenced() bool {
-	state := s.m.cfg.Store.Ownership()
+	state := s.m.cfg.Store.Primacy()
 	return !state.Writable() && !state.Replicating()
 }
 
 func (s *sample) findings() float64 {
-	if o := s.m.ownership(); o != nil {
-		return float64(len(o.Findings))
+	if p := s.m.primacy(); p != nil {
+		return float64(len(p.Findings))
 	}
 	return 0
 }

@@ -105,7 +105,7 @@ func (m *Monitor) SetServers(s Servers) { m.servers = s }
 // ErrNotReady is returned when the node fails its readiness check.
 var ErrNotReady = errors.New("the node has not caught up with the cluster")
 
-// Ready returns nil if this node has caught up with a working cluster. It ignores the ownership
+// Ready returns nil if this node has caught up with a working cluster. It ignores the primacy
 // state, because a node of a fenced cluster has still started successfully.
 func (m *Monitor) Ready(context.Context) error {
 	switch v := m.cfg.Raft.View(); {
@@ -124,7 +124,7 @@ func (m *Monitor) Readable(ctx context.Context) error {
 	if err := m.Ready(ctx); err != nil {
 		return err
 	}
-	return command.CheckReadable(m.cfg.Store.Ownership())
+	return command.CheckReadable(m.cfg.Store.Primacy())
 }
 
 // VerifyMaster returns nil if this node is confirmed to be the master after the call starts, and
@@ -133,12 +133,12 @@ func (m *Monitor) VerifyMaster(ctx context.Context) error {
 	if !m.cfg.Roles.Role().Master || m.cfg.Raft.Confirm(ctx) != nil {
 		return mastership.ErrNotMaster
 	}
-	return command.CheckWritable(m.cfg.Store.Ownership())
+	return command.CheckWritable(m.cfg.Store.Primacy())
 }
 
 // PeerLinkUp reports whether nothing is known to be wrong between the cluster and its peer. Only
 // the master knows of all problems.
-func (m *Monitor) PeerLinkUp() bool { return !m.ownership().HasProblem() }
+func (m *Monitor) PeerLinkUp() bool { return !m.primacy().HasProblem() }
 
 // ErrStuck is returned when the node fails its liveness check.
 var ErrStuck = errors.New("the node has stopped refreshing its cluster view")

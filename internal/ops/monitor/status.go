@@ -25,17 +25,17 @@ type outageReason struct {
 
 // response is the status that a node reports to its peers.
 type response struct {
-	Node      status.Node
-	Masters   []status.Change
-	Ownership *status.Ownership
-	Replica   bool // the node is not acting as the master
+	Node    status.Node
+	Masters []status.Change
+	Primacy *status.Primacy
+	Replica bool // the node is not acting as the master
 }
 
 // lacksPeerProblems reports whether r may omit problems with the peer cluster, which only the
 // master detects. This happens if the presumed master has just stepped down or has yet to take
 // over.
 func (r *response) lacksPeerProblems() bool {
-	return r.Replica && r.Ownership != nil && r.Ownership.Peer.Kind != ""
+	return r.Replica && r.Primacy != nil && r.Primacy.Peer.Kind != ""
 }
 
 func (m *Monitor) recentMasters() []status.Change {
@@ -188,7 +188,7 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 	merge(c, queryPeers[response](context.WithoutCancel(ctx), m.cfg.Raft, &v, ids, statusKind))
 	if c.Master == c.ReportedBy { // query the local node last, as its role may have changed since
 		self := m.selfStatus()
-		c.Ownership, c.MasterUnchecked = self.Ownership, self.lacksPeerProblems()
+		c.Primacy, c.MasterUnchecked = self.Primacy, self.lacksPeerProblems()
 	}
 	furthest := uint64(0)
 	for i := range c.Nodes {
@@ -219,15 +219,15 @@ func merge(c *status.Cluster, responses []*response) {
 		c.Nodes[i] = mergeNode(c.Nodes[i], r.Node)
 		c.Masters = status.Merge(c.Masters, r.Masters)
 		if c.Nodes[i].ID == c.Master { // the local state may be stale, and lacks the peer's problems
-			c.Ownership, c.MasterUnchecked = r.Ownership, r.lacksPeerProblems()
+			c.Primacy, c.MasterUnchecked = r.Primacy, r.lacksPeerProblems()
 		}
 	}
 }
 
-// ownership returns this node's view of the ownership state, or nil if the cluster never had a
+// primacy returns this node's view of the primacy state, or nil if the cluster never had a
 // peer.
-func (m *Monitor) ownership() *status.Ownership {
-	return status.DescribeOwnership(m.cfg.Store.Ownership(), m.cfg.Store.Import(), m.cfg.Importer.Problem(), m.cfg.FSM.Now())
+func (m *Monitor) primacy() *status.Primacy {
+	return status.DescribePrimacy(m.cfg.Store.Primacy(), m.cfg.Store.Import(), m.cfg.Importer.Problem(), m.cfg.FSM.Now())
 }
 
 func mergeNode(seen, reported status.Node) status.Node {
@@ -239,7 +239,7 @@ func mergeNode(seen, reported status.Node) status.Node {
 // localView returns the cluster status without querying any peer.
 func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 	self := m.selfStatus()
-	c := &status.Cluster{ReportedBy: v.Self, ID: v.Cluster, Waiting: v.Local.Waiting, Master: v.Leader, Quorum: v.Quorum, Masters: self.Masters, Ownership: self.Ownership}
+	c := &status.Cluster{ReportedBy: v.Self, ID: v.Cluster, Waiting: v.Local.Waiting, Master: v.Leader, Quorum: v.Quorum, Masters: self.Masters, Primacy: self.Primacy}
 	c.Ephemeral = m.cfg.Settings.Config().Ephemeral
 	if m.cfg.FSM.TimeKnown() {
 		c.At = m.cfg.FSM.Now()
@@ -277,7 +277,7 @@ func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 
 func (m *Monitor) selfStatus() *response {
 	v, disk := m.cfg.Raft.View(), m.cfg.Raft.Stats().Disk
-	s := &response{Masters: m.recentMasters(), Ownership: m.ownership(), Replica: !m.cfg.Roles.IsMaster(), Node: status.Node{
+	s := &response{Masters: m.recentMasters(), Primacy: m.primacy(), Replica: !m.cfg.Roles.IsMaster(), Node: status.Node{
 		Ready: v.Ready && !m.cfg.Store.Unloaded() && !m.lagging.Load(), Applied: m.cfg.FSM.Applied(),
 		Health: status.Health{Low: disk.Low, DiskHung: disk.Hung, Blocked: v.Local.Blocked, Differs: m.cfg.Digests.Stats().Differs, Paused: m.cfg.CrashLoop.PausedBefore()},
 	}}

@@ -9,18 +9,18 @@ import (
 )
 
 // Only the master knows about problems with the peer, so a replica must report the master's view of
-// the ownership state, or admit that it lacks that view.
-func TestReplicaReportsOwnershipOfTheMaster(t *testing.T) {
+// the primacy state, or admit that it lacks that view.
+func TestReplicaReportsPrimacyOfTheMaster(t *testing.T) {
 	merged := func(ofMaster *response) *status.Cluster {
 		c := &status.Cluster{ReportedBy: "n1", Master: "n2", Nodes: []status.Node{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}}
-		merge(c, []*response{nil, ofMaster, {Ownership: &status.Ownership{}}})
+		merge(c, []*response{nil, ofMaster, {Primacy: &status.Primacy{}}})
 		return c
 	}
-	want := &status.Ownership{Problem: "authentication failed"}
-	if c := merged(&response{Ownership: want}); c.Ownership != want || c.MasterUnchecked {
+	want := &status.Primacy{Problem: "authentication failed"}
+	if c := merged(&response{Primacy: want}); c.Primacy != want || c.MasterUnchecked {
 		t.Errorf("got %+v, want the master's state", c)
 	}
-	deposed := &response{Replica: true, Ownership: &status.Ownership{Peer: status.Peer{Kind: status.PeerCluster}}}
+	deposed := &response{Replica: true, Primacy: &status.Primacy{Peer: status.Peer{Kind: status.PeerCluster}}}
 	for _, r := range []*response{nil, deposed} {
 		if c := merged(r); !c.MasterUnchecked {
 			t.Errorf("got %+v, want the master marked as unchecked", c)

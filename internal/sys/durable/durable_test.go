@@ -189,7 +189,7 @@ func TestRestrictWholeTree(t *testing.T) {
 
 func TestCopyOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can change file ownership")
+		t.Skip("only root can change file primacy")
 	}
 	root, like := t.TempDir(), filepath.Join(t.TempDir(), "like")
 	file := filepath.Join(root, "f")

@@ -123,17 +123,17 @@ function renderBackup(master) {
     link('guides/backup', 'Backup guide'));
 }
 
-function renderPeer({ ownership, nodes }) {
-  const peer = ownership?.peer.kind ? ownership.peer : null;
+function renderPeer({ primacy, nodes }) {
+  const peer = primacy?.peer.kind ? primacy.peer : null;
   const redis = peer?.kind === 'redis';
-  const lag = ownership?.['behind-ms'] ?? null;
+  const lag = primacy?.['behind-ms'] ?? null;
   const standbys = nodes.flatMap(node => node.standbys ?? []);
   renderPanel('peer', peer ? (redis ? 'Import from Redis' : 'Standby pair') : 'Standby and import', page.peer,
     page.peer.state === 'unknown' && onlyMasterKnows(),
     page.peer.state === 'off' && muted('p', 'This cluster is not paired with a standby and is not importing from Redis.'),
     facts('facts',
       [redis ? 'Redis server' : 'Other cluster', peer?.address],
-      ['Phase', peer && ownership.phase],
+      ['Phase', peer && primacy.phase],
       ['Replication lag', lag !== null && duration(lag)],
       ...standbys.map(s => [`Standby at ${s.host}`, `${diskBytes(s['behind-bytes'])} behind`])),
     redis ? link('guides/migrate', 'Migration guide') : link('guides/disaster-recovery', 'Disaster recovery guide'));

@@ -10,23 +10,23 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
-// absentPeer is a cluster that never responds, so the ownership state changes only if a test sets
+// absentPeer is a cluster that never responds, so the primacy state changes only if a test sets
 // it.
-var absentPeer = ownership.Peer{Kind: ownership.Holdfast, ID: "peer", Addr: "127.0.0.1:1", Nodes: "127.0.0.1:1"}
+var absentPeer = primacy.Peer{Kind: primacy.Holdfast, ID: "peer", Addr: "127.0.0.1:1", Nodes: "127.0.0.1:1"}
 
-// setPhase commits an ownership state with the given phase, and waits until all nodes have applied
+// setPhase commits a primacy state with the given phase, and waits until all nodes have applied
 // it.
-func setPhase(tb testing.TB, all []*member, phase ownership.Phase) {
+func setPhase(tb testing.TB, all []*member, phase primacy.Phase) {
 	tb.Helper()
 	n := waitMaster(tb, all...).node
-	next := ownership.State{Phase: phase, Epoch: 1, Owner: phase == ownership.Primary, Confirmed: true, Reason: "of a test", Peer: absentPeer}
-	if current := n.state.Ownership(); current != nil {
+	next := primacy.State{Phase: phase, Epoch: 1, HoldsEpoch: phase == primacy.Primary, Confirmed: true, Reason: "of a test", Peer: absentPeer}
+	if current := n.state.Primacy(); current != nil {
 		next.Version = current.Version
 	}
-	args := command.OwnershipSet(&next, &store.Import{Copying: phase == ownership.Syncing})
+	args := command.PrimacySet(&next, &store.Import{Copying: phase == primacy.Syncing})
 	b := command.NewBatch()
 	b.Requests = append(b.Requests, command.Request{Call: command.Call{Spec: n.table.ByName(string(args[0])), Args: args}})
 	n.proposer.Submit(b)
@@ -65,9 +65,9 @@ func TestUnreadableClusterServesNoKeys(t *testing.T) {
 		all := trio(t, map[string][]string{"n1": forward, "n2": forward}, times...)
 		waitMaster(t, all...).dial().MustDo(t, "SET", "k", "secret")
 		for _, c := range []struct {
-			phase ownership.Phase
+			phase primacy.Phase
 			want  string
-		}{{ownership.Fenced, "MASTERDOWN"}, {ownership.Syncing, "LOADING"}, {ownership.Following, "secret"}} {
+		}{{primacy.Fenced, "MASTERDOWN"}, {primacy.Syncing, "LOADING"}, {primacy.Following, "secret"}} {
 			setPhase(t, all, c.phase)
 			for _, m := range all {
 				conn := m.dial()
@@ -143,11 +143,11 @@ func TestOnlyWritableClusterAdvertisesMaster(t *testing.T) {
 			subscribers = append(subscribers, testkit.MustDial(t, m.sentinel()))
 			subscribers[len(subscribers)-1].MustDo(t, "SUBSCRIBE", "+switch-master")
 		}
-		for _, phase := range []ownership.Phase{ownership.Fenced, ownership.Following} {
+		for _, phase := range []primacy.Phase{primacy.Fenced, primacy.Following} {
 			setPhase(t, all, phase)
 			for _, m := range all {
 				checkNoMaster(t, m, master)
-				ready := map[bool]int{false: 503, true: 200}[phase == ownership.Following]
+				ready := map[bool]int{false: 503, true: 200}[phase == primacy.Following]
 				for path, want := range map[string]int{"/healthz": 200, "/readyz": ready, "/leader": 503} {
 					if got := httpStatus(t, m, path); got != want {
 						t.Errorf("%v, %s: %s = %d, want %d", phase, m.cfg.NodeID, path, got, want)
@@ -161,7 +161,7 @@ func TestOnlyWritableClusterAdvertisesMaster(t *testing.T) {
 				}
 			}
 		}
-		setPhase(t, all, ownership.Primary)
+		setPhase(t, all, primacy.Primary)
 		want := fmt.Sprintf("%s 127.0.0.1 1 127.0.0.1 %d", testkit.MasterName, master.cfg.Port)
 		for _, s := range subscribers {
 			if got, err := s.Read(); err != nil || !strings.Contains(got.String(), want) {
@@ -192,7 +192,7 @@ func TestFenceDisconnectsOnlyApplications(t *testing.T) {
 	}
 	testkit.Eventually(t, soon, "BLPOP blocks", func() error { return testkit.Check(m.node.state.WaiterCount() == 1, "no waiter") })
 	applications := []*testkit.Client{blocked}
-	for _, phase := range []ownership.Phase{ownership.Following, ownership.Fenced} {
+	for _, phase := range []primacy.Phase{primacy.Following, primacy.Fenced} {
 		ofCluster := testkit.MustDial(t, testkit.Loopback(clusterPort))
 		ofCluster.MustDo(t, "PING")
 		applications = append(applications, ofCluster, connect("GET k"), connect("MULTI"), connect("SUBSCRIBE c"), connect("CLIENT TRACKING ON"))
@@ -229,7 +229,7 @@ func TestFencedClusterFeedsReplicas(t *testing.T) {
 		})
 	}
 	replicate()
-	setPhase(t, []*member{m}, ownership.Fenced)
+	setPhase(t, []*member{m}, primacy.Fenced)
 	replicate()
 	if info := m.info(); info["redis_replicas"] != "2" || info["sync_full"] != "2" || info["sync_partial_ok"] != "0" {
 		t.Errorf("want two replicas that never reconnected, got %v", info)
@@ -243,7 +243,7 @@ func TestFencedClusterFeedsReplicas(t *testing.T) {
 func TestPrimaryDoesNotAssumeWorkingStandby(t *testing.T) {
 	t.Parallel()
 	m := single(t)
-	setPhase(t, []*member{m}, ownership.Primary)
+	setPhase(t, []*member{m}, primacy.Primary)
 	if got := m.node.status.Cluster(t.Context()).Verdict; !strings.HasPrefix(got.Advice, "The standby pair needs attention") {
 		t.Errorf("got %+v", got)
 	}

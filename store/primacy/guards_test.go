@@ -1,6 +1,6 @@
 //go:build !race
 
-package ownership_test
+package primacy_test
 
 import (
 	"encoding/json"
@@ -51,11 +51,11 @@ var guards = []struct {
 	},
 	{
 		"a deposed primary cannot be unfenced", "commands.go",
-		"case paired && !s.Owner:", "case false:", commands, twoWriters,
+		"case paired && !s.HoldsEpoch:", "case false:", commands, twoWriters,
 	},
 	{
-		"an abandoned promotion unfences the previous owner", "holdfast.go",
-		"case s.Owner:", "case s.Owner && s.Writable():", commands, noExit,
+		"an abandoned promotion unfences the previous primary", "holdfast.go",
+		"case s.HoldsEpoch:", "case s.HoldsEpoch && s.Writable():", commands, noExit,
 	},
 	{
 		"a restored cluster is fenced", "step.go",

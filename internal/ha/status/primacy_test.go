@@ -7,35 +7,35 @@ import (
 
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 const now = 1_000_000 // cluster time in ms
 
-// situation holds the inputs from which the ownership verdicts are derived.
+// situation holds the inputs from which the primacy verdicts are derived.
 type situation struct {
-	state    ownership.State
+	state    primacy.State
 	progress store.Import
 	problem  string
 }
 
-func newSituation(phase ownership.Phase, kind ownership.Kind) situation {
+func newSituation(phase primacy.Phase, kind primacy.Kind) situation {
 	return situation{
-		state:    ownership.State{Phase: phase, Confirmed: true, Reason: "of a test", Peer: ownership.Peer{Kind: kind, Addr: "p:1"}},
+		state:    primacy.State{Phase: phase, Confirmed: true, Reason: "of a test", Peer: primacy.Peer{Kind: kind, Addr: "p:1"}},
 		progress: store.Import{CompleteUntil: now - 1200},
 	}
 }
 
 func (s *situation) judge(change func(c *status.Cluster)) status.Verdict {
 	c := cluster(3, change)
-	c.Ownership = status.DescribeOwnership(&s.state, &s.progress, s.problem, now)
+	c.Primacy = status.DescribePrimacy(&s.state, &s.progress, s.problem, now)
 	return c.Judge()
 }
 
 func unconfirmed(s *situation)  { s.state.Confirmed = false }
-func owner(s *situation)        { s.state.Owner = true }
+func holdsEpoch(s *situation)   { s.state.HoldsEpoch = true }
 func unreplicated(s *situation) { s.state.Unreplicated = true }
-func limited(s *situation)      { s.state.Peer.Limits = ownership.NoFence | ownership.NoRollback }
+func limited(s *situation)      { s.state.Peer.Limits = primacy.NoFence | primacy.NoRollback }
 func resyncing(s *situation)    { s.progress.Copying = true }
 func incomplete(s *situation)   { s.progress.CompleteUntil = 0 }
 func behind(s *situation)       { s.progress.CompleteUntil = now - 42_000 }
@@ -46,12 +46,12 @@ func nothing(*situation)        {}
 
 // allSituations returns every combination of phase, peer and flags.
 func allSituations() (all []situation) {
-	for phase := range ownership.Fenced + 1 {
-		for kind := range ownership.RedisCluster + 1 {
+	for phase := range primacy.Fenced + 1 {
+		for kind := range primacy.RedisCluster + 1 {
 			all = append(all, newSituation(phase, kind))
 		}
 	}
-	for _, change := range []func(*situation){unconfirmed, owner, unreplicated, limited, resyncing, incomplete, behind, halted, findings, denied} {
+	for _, change := range []func(*situation){unconfirmed, holdsEpoch, unreplicated, limited, resyncing, incomplete, behind, halted, findings, denied} {
 		for _, s := range all {
 			change(&s)
 			all = append(all, s)
@@ -65,7 +65,7 @@ func allSituations() (all []situation) {
 func (s *situation) isSound() bool {
 	p := &s.progress
 	current := !p.Copying && p.CompleteUntil == now-1200 && p.Halted == "" && p.Findings == ""
-	sound := map[ownership.Phase]bool{ownership.Standalone: true, ownership.Primary: s.state.Confirmed, ownership.Following: current}
+	sound := map[primacy.Phase]bool{primacy.Standalone: true, primacy.Primary: s.state.Confirmed, primacy.Following: current}
 	return sound[s.state.Phase] && s.problem == ""
 }
 
@@ -91,7 +91,7 @@ func TestHealthyOnlyIfWritableOrCurrent(t *testing.T) {
 	}
 }
 
-// No ownership state hides another reason for which writes fail.
+// No primacy state hides another reason for which writes fail.
 func TestNotHealthyIfWritesFail(t *testing.T) {
 	refuses := func(what string) func(*status.Cluster) {
 		return func(c *status.Cluster) { c.Nodes[2].Health.Refuses = what }
@@ -104,8 +104,8 @@ func TestNotHealthyIfWritesFail(t *testing.T) {
 		"election":     func(c *status.Cluster) { c.Master = "" },
 		"stalled":      func(c *status.Cluster) { c.Nodes[2].Health.Blocked = true },
 	} {
-		for _, phase := range []ownership.Phase{ownership.Standalone, ownership.Primary, ownership.Following} {
-			s := newSituation(phase, ownership.Holdfast)
+		for _, phase := range []primacy.Phase{primacy.Standalone, primacy.Primary, primacy.Following} {
+			s := newSituation(phase, primacy.Holdfast)
 			if got := s.judge(fault); got.Level != status.NoService {
 				t.Errorf("%s while %v: got %+v, want no service", name, phase, got)
 			}
@@ -113,36 +113,36 @@ func TestNotHealthyIfWritesFail(t *testing.T) {
 	}
 }
 
-func TestOwnershipAdviceNamesTheNextCommand(t *testing.T) {
-	const none, pair, redis = ownership.None, ownership.Holdfast, ownership.Redis
+func TestPrimacyAdviceNamesTheNextCommand(t *testing.T) {
+	const none, pair, redis = primacy.None, primacy.Holdfast, primacy.Redis
 	for _, c := range []struct {
-		phase  ownership.Phase
-		kind   ownership.Kind
+		phase  primacy.Phase
+		kind   primacy.Kind
 		change func(*situation)
 		level  status.Level
 		want   string
 	}{
-		{ownership.Syncing, redis, nothing, status.Degraded, `copying the dataset from Redis at p:1 and cannot take over yet`},
-		{ownership.Syncing, pair, halted, status.Degraded, `"holdfast standby start" with --discard to copy the data again.`},
-		{ownership.Following, pair, nothing, status.Healthy, `the cluster at p:1 and is 1 s behind. Run "holdfast standby promote"`},
-		{ownership.Following, redis, nothing, status.Healthy, `Run "holdfast import cutover"`},
-		{ownership.Following, pair, denied, status.Degraded, `authentication failed. Run "holdfast standby status"`},
-		{ownership.Following, pair, behind, status.Degraded, `is 42 s behind the cluster at p:1`},
-		{ownership.Following, redis, halted, status.Degraded, `or run "holdfast import cutover --accept-loss" to keep`},
-		{ownership.Following, redis, findings, status.Degraded, `cutover: user app is missing. maxmemory is too low. Correct`},
-		{ownership.Promoting, pair, denied, status.NoService, `Authentication failed. Run "holdfast standby status"`},
-		{ownership.Primary, pair, unconfirmed, status.Degraded, `may still accept writes. Make it reachable from this cluster, or run "holdfast standby fence"`},
-		{ownership.Primary, pair, denied, status.Degraded, `run "holdfast standby dissolve"`},
-		{ownership.Primary, redis, unconfirmed, status.Degraded, `permanently lost, run "holdfast import finish"`},
-		{ownership.Primary, redis, nothing, status.Healthy, `"holdfast import finish" to complete the migration, or "holdfast import rollback"`},
-		{ownership.Primary, redis, limited, status.Healthy, `away from Redis. Run "holdfast import finish" to complete the migration.`},
-		{ownership.Releasing, redis, nothing, status.NoService, `Run "holdfast import rollback"`},
-		{ownership.Fenced, pair, nothing, status.NoService, `because of a test. Point applications at the cluster at p:1, and run "holdfast standby start --from p:1" `},
-		{ownership.Fenced, pair, unreplicated, status.NoService, `"holdfast standby start --from p:1 --discard"`},
-		{ownership.Fenced, pair, owner, status.NoService, `Run "holdfast standby unfence" `},
-		{ownership.Fenced, redis, unconfirmed, status.NoService, `still unfencing Redis at p:1`},
-		{ownership.Fenced, none, nothing, status.NoService, `run "holdfast standby unfence --accept-loss"`},
-		{ownership.Fenced, none, unreplicated, status.NoService, `This cluster may hold writes that exist nowhere else`},
+		{primacy.Syncing, redis, nothing, status.Degraded, `copying the dataset from Redis at p:1 and cannot take over yet`},
+		{primacy.Syncing, pair, halted, status.Degraded, `"holdfast standby start" with --discard to copy the data again.`},
+		{primacy.Following, pair, nothing, status.Healthy, `the cluster at p:1 and is 1 s behind. Run "holdfast standby promote"`},
+		{primacy.Following, redis, nothing, status.Healthy, `Run "holdfast import cutover"`},
+		{primacy.Following, pair, denied, status.Degraded, `authentication failed. Run "holdfast standby status"`},
+		{primacy.Following, pair, behind, status.Degraded, `is 42 s behind the cluster at p:1`},
+		{primacy.Following, redis, halted, status.Degraded, `or run "holdfast import cutover --accept-loss" to keep`},
+		{primacy.Following, redis, findings, status.Degraded, `cutover: user app is missing. maxmemory is too low. Correct`},
+		{primacy.Promoting, pair, denied, status.NoService, `Authentication failed. Run "holdfast standby status"`},
+		{primacy.Primary, pair, unconfirmed, status.Degraded, `may still accept writes. Make it reachable from this cluster, or run "holdfast standby fence"`},
+		{primacy.Primary, pair, denied, status.Degraded, `run "holdfast standby dissolve"`},
+		{primacy.Primary, redis, unconfirmed, status.Degraded, `permanently lost, run "holdfast import finish"`},
+		{primacy.Primary, redis, nothing, status.Healthy, `"holdfast import finish" to complete the migration, or "holdfast import rollback"`},
+		{primacy.Primary, redis, limited, status.Healthy, `away from Redis. Run "holdfast import finish" to complete the migration.`},
+		{primacy.Releasing, redis, nothing, status.NoService, `Run "holdfast import rollback"`},
+		{primacy.Fenced, pair, nothing, status.NoService, `because of a test. Point applications at the cluster at p:1, and run "holdfast standby start --from p:1" `},
+		{primacy.Fenced, pair, unreplicated, status.NoService, `"holdfast standby start --from p:1 --discard"`},
+		{primacy.Fenced, pair, holdsEpoch, status.NoService, `Run "holdfast standby unfence" `},
+		{primacy.Fenced, redis, unconfirmed, status.NoService, `still unfencing Redis at p:1`},
+		{primacy.Fenced, none, nothing, status.NoService, `run "holdfast standby unfence --accept-loss"`},
+		{primacy.Fenced, none, unreplicated, status.NoService, `This cluster may hold writes that exist nowhere else`},
 	} {
 		s := newSituation(c.phase, c.kind)
 		c.change(&s)

@@ -1,4 +1,4 @@
-package ownership
+package primacy
 
 import "errors"
 
@@ -32,8 +32,8 @@ type Action uint8
 const (
 	// Drain waits until all of the peer's writes have been applied here.
 	Drain Action = iota + 1
-	// WriteEpoch records the epoch and its owner on Redis. It fails if Redis has recorded a higher
-	// epoch, or the same epoch with another owner.
+	// WriteEpoch records the epoch and its holder on Redis. It fails if Redis has recorded a higher
+	// epoch, or the same epoch with another holder.
 	WriteEpoch
 	// FenceRedis makes all Redis servers reject writes.
 	FenceRedis
@@ -46,7 +46,7 @@ const (
 	Reverse
 	// Detach makes Redis a master again.
 	Detach
-	// Redirect points the Sentinels at the owner's master.
+	// Redirect points the Sentinels at the primary's master.
 	Redirect
 	// Advertise points the Sentinels at this cluster's current master, but only if they already
 	// name one of its nodes.
@@ -63,11 +63,11 @@ var (
 	ErrPeerReadOnly = errors.New("the source does not accept writes, so its data may be stale")
 	ErrPeerActive   = errors.New("the peer is running and serving clients")
 	ErrPeerDenied   = errors.New("the peer is running but rejects this cluster's requests, so it cannot be fenced")
-	ErrUnconfirmed  = errors.New("the previous change of owner has not been confirmed by the peer yet")
+	ErrUnconfirmed  = errors.New("the previous change of primary has not been confirmed by the peer yet")
 	ErrUnreplicated = errors.New("this cluster may hold writes that the source lacks")
 	ErrLoss         = errors.New("acknowledged writes may be lost")
 	ErrNoRollback   = errors.New("the source cannot replicate from Holdfast")
-	ErrStale        = errors.New("the ownership state changed while the operation was in progress")
+	ErrStale        = errors.New("the primacy state changed while the operation was in progress")
 )
 
 // Reasons for the Fenced phase.
@@ -143,7 +143,7 @@ func (e Moved) apply(s *State) ([]Action, error) {
 	return nil, nil
 }
 
-// Restored reports that the state comes from a backup, so ownership may have changed since. The
+// Restored reports that the state comes from a backup, so the primary may have changed since. The
 // cluster forgets its peer, because it may be a test copy that must never disturb the real pair.
 type Restored struct{}
 
@@ -160,9 +160,9 @@ func (p Peer) is(other Peer) bool {
 }
 
 // advance starts the next epoch.
-func (s *State) advance(phase Phase, owner bool) {
+func (s *State) advance(phase Phase, holdsEpoch bool) {
 	s.Epoch++
-	s.Phase, s.Owner, s.Confirmed, s.Forced, s.Mark = phase, owner, false, false, ""
+	s.Phase, s.HoldsEpoch, s.Confirmed, s.Forced, s.Mark = phase, holdsEpoch, false, false, ""
 }
 
 // takeOver starts accepting writes in the current epoch.
@@ -170,7 +170,7 @@ func (s *State) takeOver() { s.Phase, s.Unreplicated = Primary, true }
 
 // halt fences the cluster and gives up the epoch, but keeps the peer.
 func (s *State) halt(reason string) {
-	s.Phase, s.Owner, s.Forced, s.Reason = Fenced, false, false, reason
+	s.Phase, s.HoldsEpoch, s.Forced, s.Reason = Fenced, false, false, reason
 }
 
 // leave fences the cluster and forgets its peer.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // P5: Fencing a cluster leaves no submitted command in doubt.
@@ -16,7 +16,7 @@ func TestFenceAnswersInFlightCommands(t *testing.T) {
 	r.node.awaitHeld(t)
 	busy.send("SET a 2") // arrives too late and is never executed
 
-	r.OwnershipChanged(nil, &ownership.State{Phase: ownership.Fenced})
+	r.PrimacyChanged(nil, &primacy.State{Phase: primacy.Fenced})
 	r.node.release(command.Pending)
 	busy.wantAll("OK")
 	busy.wantClosed()
@@ -29,9 +29,9 @@ func TestOnlyLosingAccessDisconnectsClients(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	p.want("PING", "PONG")
-	phases := []ownership.Phase{ownership.Fenced, ownership.Syncing, ownership.Following, ownership.Promoting, ownership.Primary, ownership.Standalone}
+	phases := []primacy.Phase{primacy.Fenced, primacy.Syncing, primacy.Following, primacy.Promoting, primacy.Primary, primacy.Standalone}
 	for i, phase := range phases[1:] {
-		r.OwnershipChanged(&ownership.State{Phase: phases[i]}, &ownership.State{Phase: phase})
+		r.PrimacyChanged(&primacy.State{Phase: phases[i]}, &primacy.State{Phase: phase})
 		p.want("PING", "PONG")
 	}
 }

@@ -1,6 +1,6 @@
 //go:build !race
 
-package ownership_test
+package primacy_test
 
 import (
 	"errors"
@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Clusters that use the real state machine keep the invariants in standbyWorld.violation and the
@@ -32,7 +32,7 @@ func TestModelOfStandby(t *testing.T) {
 	for _, m := range models {
 		var start standbyWorld
 		if m.clusters > 2 && !fullRun {
-			start.write = discarded // checks ownership only
+			start.write = discarded // checks the roles only
 		}
 		for i := range start.sites {
 			start.sites[i] = site{State: neverPaired, unused: i > 0}
@@ -53,7 +53,7 @@ type standbyModel struct {
 
 var siteNames = [...]string{"A", "B", "C"}
 
-func peerOf(i int) ownership.Peer { return ownership.Peer{Kind: ownership.Holdfast, ID: siteNames[i]} }
+func peerOf(i int) primacy.Peer { return primacy.Peer{Kind: primacy.Holdfast, ID: siteNames[i]} }
 
 type standbyWorld struct {
 	sites     [3]site
@@ -69,7 +69,7 @@ type standbyWorld struct {
 // A site is a cluster. Only State exists in the product; the other fields model its data and record
 // the history that the invariants refer to.
 type site struct {
-	*ownership.State
+	*primacy.State
 	unused   bool // still empty, and unknown to clients
 	hasWrite bool
 	halted   bool // its source was restored, so it does not replicate without --discard
@@ -83,14 +83,14 @@ func (s *site) peerIs(j int) bool { return s.Peer.ID == siteNames[j] }
 func (s *site) rightful() bool    { return s.unaware == [3]bool{} }
 
 type message struct {
-	claim    *ownership.Claim
+	claim    *primacy.Claim
 	from, to int
 }
 
 // An operation is a poll of another cluster, followed by a drain or an operator's command.
 type operation struct {
 	response message
-	own      *ownership.Claim // this cluster's claim when it sent the request or started the drain
+	own      *primacy.Claim // this cluster's claim when it sent the request or started the drain
 	stage    stage
 	current  bool // one cluster names the other as its peer, and nothing has been forced since
 }
@@ -133,8 +133,8 @@ func (m standbyModel) exits() []exit[standbyWorld] {
 		name: "a healthy pair", using: documented,
 		reached: func(w standbyWorld) bool {
 			return w.anyPair(func(primary, standby *site) bool {
-				return primary.Phase == ownership.Primary && primary.Confirmed && w.writers() == 1 &&
-					standby.Phase == ownership.Following && standby.Confirmed && !standby.halted &&
+				return primary.Phase == primacy.Primary && primary.Confirmed && w.writers() == 1 &&
+					standby.Phase == primacy.Following && standby.Confirmed && !standby.halted &&
 					standby.Epoch == primary.Epoch
 			})
 		},
@@ -144,22 +144,22 @@ func (m standbyModel) exits() []exit[standbyWorld] {
 			return w.writers() == 1 && !slices.ContainsFunc(w.sites[:], func(s site) bool { return hasPeer(s.State) })
 		},
 	}, {
-		name: "the previous owner resumes after an abandoned promotion", using: unattended,
+		name: "the previous primary resumes after an abandoned promotion", using: unattended,
 		from: func(w standbyWorld) bool {
 			return w.anyPair(func(previous, standby *site) bool {
-				return standby.Phase == ownership.Promoting && !previous.pinned && previous.Epoch <= standby.Epoch && !previous.Replicating()
+				return standby.Phase == primacy.Promoting && !previous.pinned && previous.Epoch <= standby.Epoch && !previous.Replicating()
 			})
 		},
 		reached: func(w standbyWorld) bool {
 			return w.anyPair(func(previous, standby *site) bool {
-				return previous.Writable() && standby.Phase != ownership.Promoting && previous.Epoch == standby.Epoch
+				return previous.Writable() && standby.Phase != primacy.Promoting && previous.Epoch == standby.Epoch
 			})
 		},
 	}}
 	for i, name := range siteNames[:m.clusters] {
 		exits = append(exits, exit[standbyWorld]{
 			name: name + " is standalone after losing its peer", using: alone(name),
-			reached: func(w standbyWorld) bool { return w.sites[i].Phase == ownership.Standalone },
+			reached: func(w standbyWorld) bool { return w.sites[i].Phase == primacy.Standalone },
 		})
 	}
 	return exits
@@ -204,7 +204,7 @@ type standbyMoves = func(move, standbyWorld)
 
 func (m standbyModel) moves(w standbyWorld, to standbyMoves) {
 	for i := range m.clusters {
-		w.sites[i].halted = w.sites[i].halted && !w.sites[i].Writable() // an owner has no source
+		w.sites[i].halted = w.sites[i].halted && !w.sites[i].Writable() // a primary has no source
 	}
 	for i := range m.clusters {
 		w.acknowledge(i, to)
@@ -223,9 +223,9 @@ func (m standbyModel) moves(w standbyWorld, to standbyMoves) {
 			m.resume(next, op, to)
 			continue
 		}
-		if w.sites[i].Phase == ownership.Promoting {
+		if w.sites[i].Phase == primacy.Promoting {
 			next := w
-			step(&next.sites[i].State, ownership.Abandon{})
+			step(&next.sites[i].State, primacy.Abandon{})
 			to(move{automatic, siteNames[i], "abandons the promotion"}, next)
 			to(move{local, siteNames[i], "abandons the promotion"}, next)
 		}
@@ -247,7 +247,7 @@ func (w standbyWorld) acknowledge(i int, to standbyMoves) {
 		return
 	}
 	w.sites[i].hasWrite, w.write = true, owed
-	skipsDrain := func(s site) bool { return s.Phase == ownership.Promoting && s.Forced }
+	skipsDrain := func(s site) bool { return s.Phase == primacy.Promoting && s.Forced }
 	if !w.sites[i].rightful() || slices.ContainsFunc(w.sites[:], skipsDrain) {
 		w.write = forfeited
 	}
@@ -257,7 +257,7 @@ func (w standbyWorld) acknowledge(i int, to standbyMoves) {
 // replicate brings i up to date with its source j.
 func (w standbyWorld) replicate(i, j int, to standbyMoves) {
 	if w.sites[j].peerIs(i) && w.copyData(i, j) {
-		step(&w.sites[i].State, ownership.Synced{})
+		step(&w.sites[i].State, primacy.Synced{})
 		to(move{automatic, siteNames[i], "catches up"}, w)
 	}
 }
@@ -335,7 +335,7 @@ func (m standbyModel) resume(w standbyWorld, op operation, to standbyMoves) {
 	switch op.stage {
 	case responded:
 		op.stage, op.current = polled, op.current && *op.own == w.sites[i].Claim()
-		if slices.Contains(w.hear(op.response), ownership.Drain) {
+		if slices.Contains(w.hear(op.response), primacy.Drain) {
 			op.stage = draining
 		}
 		if op.current {
@@ -350,13 +350,13 @@ func (m standbyModel) resume(w standbyWorld, op operation, to standbyMoves) {
 			m.proceed(w, op, to)
 		}
 	case drained:
-		step(&w.sites[i].State, ownership.Completed{Epoch: op.own.Epoch, Phase: ownership.Promoting})
+		step(&w.sites[i].State, primacy.Completed{Epoch: op.own.Epoch, Phase: primacy.Promoting})
 		to(move{remote, siteNames[i], "drains the peer and completes the promotion"}, w)
 	default:
 		w.follow(op.response, to)
 		if c := op.response.claim; w.sites[i].peerIs(j) {
-			e := ownership.Promote{
-				Reach: ownership.Reached, Halted: w.sites[i].halted,
+			e := primacy.Promote{
+				Reach: primacy.Reached, Halted: w.sites[i].halted,
 				Paired: c.Peer == siteNames[i] && c.Epoch == w.sites[i].Epoch,
 				Active: c.Writable || c.Peer != "" && c.Peer != siteNames[i],
 			}
@@ -371,14 +371,14 @@ func (w *standbyWorld) claim(from, to int) message {
 	return message{claims.intern(w.sites[from].Claim()), from, to}
 }
 
-func (w *standbyWorld) hear(m message) []ownership.Action {
-	actions, _ := step(&w.sites[m.to].State, ownership.Heard{Claim: *m.claim, From: peerOf(m.from), Self: siteNames[m.to]})
+func (w *standbyWorld) hear(m message) []primacy.Action {
+	actions, _ := step(&w.sites[m.to].State, primacy.Heard{Claim: *m.claim, From: peerOf(m.from), Self: siteNames[m.to]})
 	return actions
 }
 
 // talked records a complete exchange of claims, after which at most one of the two may serve. A
-// cluster that has handed ownership to a third one cannot settle the conflict, and neither can an
-// exchange that a claim or an operation from before a restore may still overtake.
+// cluster that has handed the primary role to a third one cannot settle the conflict, and neither
+// can an exchange that a claim or an operation from before a restore may still overtake.
 func (w *standbyWorld) talked(i, j int) {
 	for _, s := range []*site{&w.sites[i], &w.sites[j]} {
 		if s.peerIs(3-i-j) && !s.Writable() || w.obsolete || w.restores > 0 && w.suspended.stage != idle {
@@ -394,13 +394,13 @@ func (w *standbyWorld) talked(i, j int) {
 func (w standbyWorld) follow(response message, to standbyMoves) {
 	i, j, c := response.to, response.from, response.claim
 	s := &w.sites[i]
-	e := ownership.Follow{
+	e := primacy.Follow{
 		Peer: peerOf(j), Epoch: c.Epoch, Writable: c.Writable, Discard: s.unused,
 		Paired: c.Peer == siteNames[i], Taken: c.Peer != "" && c.Peer != siteNames[i],
 	}
-	what, fenced := "standby start", s.Phase == ownership.Fenced
+	what, fenced := "standby start", s.Phase == primacy.Fenced
 	_, err := step(&w.sites[i].State, e)
-	if errors.Is(err, ownership.ErrUnreplicated) {
+	if errors.Is(err, primacy.ErrUnreplicated) {
 		if fenced && e.Paired && !w.irregular {
 			w.broken = needlessDiscard
 		}
@@ -423,10 +423,10 @@ func (w standbyWorld) follow(response message, to standbyMoves) {
 	to(move{remote, siteNames[i], what}, w)
 }
 
-func (w standbyWorld) promote(i int, e ownership.Promote, to standbyMoves) {
+func (w standbyWorld) promote(i int, e primacy.Promote, to standbyMoves) {
 	label := move{remote, siteNames[i], "standby promote"}
 	_, err := step(&w.sites[i].State, e)
-	if errors.Is(err, ownership.ErrLoss) {
+	if errors.Is(err, primacy.ErrLoss) {
 		label.what, e.AcceptLoss = "standby promote --accept-loss", true
 		_, err = step(&w.sites[i].State, e)
 		w.acceptLoss(i)
@@ -434,7 +434,7 @@ func (w standbyWorld) promote(i int, e ownership.Promote, to standbyMoves) {
 			w.force(i)
 		}
 	}
-	if e.Reach == ownership.Unreachable {
+	if e.Reach == primacy.Unreachable {
 		label.kind, label.what = local, label.what+" (the peer is unreachable)"
 	}
 	if err == nil {
@@ -447,25 +447,25 @@ func (w standbyWorld) localCommands(i int, to standbyMoves) {
 	if w.sites[i].unused {
 		return
 	}
-	w.promote(i, ownership.Promote{Reach: ownership.Unreachable}, to)
-	w.promote(i, ownership.Promote{Reach: ownership.Denied, AcceptLoss: true}, to)
+	w.promote(i, primacy.Promote{Reach: primacy.Unreachable}, to)
+	w.promote(i, primacy.Promote{Reach: primacy.Denied, AcceptLoss: true}, to)
 	name := siteNames[i]
-	if w := w; accepts(&w.sites[i].State, ownership.Stop{}) {
+	if w := w; accepts(&w.sites[i].State, primacy.Stop{}) {
 		to(move{local, name, "standby stop"}, w)
 	}
-	if w := w; accepts(&w.sites[i].State, ownership.Dissolve{}) {
+	if w := w; accepts(&w.sites[i].State, primacy.Dissolve{}) {
 		w.irregular = true
 		to(move{local, name, "standby dissolve"}, w)
 	}
-	if w := w; accepts(&w.sites[i].State, ownership.Fence{}) {
+	if w := w; accepts(&w.sites[i].State, primacy.Fence{}) {
 		w.sites[i].pinned = true
 		to(move{local, name, "standby fence"}, w)
 	}
 	w.sites[i].pinned = false
 	switch {
-	case accepts(&w.sites[i].State, ownership.Unfence{}):
+	case accepts(&w.sites[i].State, primacy.Unfence{}):
 		to(move{local, name, "standby unfence"}, w)
-	case accepts(&w.sites[i].State, ownership.Unfence{AcceptLoss: true}):
+	case accepts(&w.sites[i].State, primacy.Unfence{AcceptLoss: true}):
 		w.release(i)
 		to(move{local, name, "standby unfence --accept-loss"}, w)
 	}

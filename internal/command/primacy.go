@@ -5,13 +5,13 @@ import (
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
-const ownershipSetName = "ownershipset"
+const primacySetName = "primacyset"
 
-// CheckWritable returns an error if the ownership state does not let clients write.
-func CheckWritable(s *ownership.State) error {
+// CheckWritable returns an error if the primacy state does not let clients write.
+func CheckWritable(s *primacy.State) error {
 	switch {
 	case s.Writable():
 		return nil
@@ -23,8 +23,8 @@ func CheckWritable(s *ownership.State) error {
 	return resp.StandbyOf(s.Peer.Addr)
 }
 
-// CheckReadable returns an error if the ownership state does not let clients read keys.
-func CheckReadable(s *ownership.State) error {
+// CheckReadable returns an error if the primacy state does not let clients read keys.
+func CheckReadable(s *primacy.State) error {
 	switch {
 	case s.Readable():
 		return nil
@@ -34,34 +34,34 @@ func CheckReadable(s *ownership.State) error {
 	return resp.ErrFencedRead
 }
 
-// checkReadable returns an error if c, a read command, may not see the keys in ownership state s.
+// checkReadable returns an error if c, a read command, may not see the keys in primacy state s.
 // The caller must take s from the view that the command reads, which orders the read relative to
 // the log entry that fences the cluster.
-func (c *Call) checkReadable(s *ownership.State) error {
+func (c *Call) checkReadable(s *primacy.State) error {
 	if s.Readable() || c.User == "" || c.Spec.Has(FlagNotReadOnly) {
 		return nil
 	}
 	return CheckReadable(s)
 }
 
-// OwnershipSet returns the arguments for the operation that applies effects and replaces the
-// ownership record, provided that the record's version still is next.Version. If progress is not
+// PrimacySet returns the arguments for the operation that applies effects and replaces the
+// primacy record, provided that the record's version still is next.Version. If progress is not
 // nil, it replaces the import record, which invalidates all import operations in flight.
-func OwnershipSet(next *ownership.State, progress *store.Import, effects ...Effect) [][]byte {
+func PrimacySet(next *primacy.State, progress *store.Import, effects ...Effect) [][]byte {
 	return appendEffects([][]byte{
-		[]byte(ownershipSetName), strconv.AppendUint(nil, next.Version, 10), []byte(next.Encode()), []byte(progress.Encode()),
+		[]byte(primacySetName), strconv.AppendUint(nil, next.Version, 10), []byte(next.Encode()), []byte(progress.Encode()),
 	}, effects)
 }
 
-func ownershipSet(sc *ScriptContext, args [][]byte) resp.Value {
-	next, err := ownership.Parse(string(args[2]))
+func primacySet(sc *ScriptContext, args [][]byte) resp.Value {
+	next, err := primacy.Parse(string(args[2]))
 	progress, importErr := store.ParseImport(string(args[3]))
 	if err != nil || importErr != nil || next == nil || progress == nil && sc.r.Import() == nil {
 		return resp.Err(resp.ErrSyntax)
 	}
-	current := sc.r.Ownership()
+	current := sc.r.Primacy()
 	if current == nil {
-		current = &ownership.State{}
+		current = &primacy.State{}
 	}
 	switch {
 	case string(args[1]) != strconv.FormatUint(current.Version, 10):
@@ -76,7 +76,7 @@ func ownershipSet(sc *ScriptContext, args [][]byte) resp.Value {
 	if next.Writable() != current.Writable() {
 		next.Since = sc.r.Now()
 	}
-	sc.tx.SetOwnership(next)
+	sc.tx.SetPrimacy(next)
 	if progress != nil {
 		progress.Version = 1
 		if old := sc.r.Import(); old != nil {

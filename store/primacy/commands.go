@@ -1,4 +1,4 @@
-package ownership
+package primacy
 
 // This file holds the events that correspond to operator commands. The caller polls the peer first,
 // and reports what it found in the event.
@@ -9,7 +9,7 @@ type Follow struct {
 	Epoch    uint64 // the epoch that the peer has recorded
 	Writable bool   // the peer accepts writes
 	Paired   bool   // the peer has recorded this cluster as its peer
-	Taken    bool   // the peer has recorded another cluster as its peer or owner
+	Taken    bool   // the peer has recorded another cluster as its peer or primary
 	// Discard is set if this cluster's data may be dropped, because it is empty or the operator
 	// agrees.
 	Discard bool
@@ -57,7 +57,7 @@ const (
 	Reached
 )
 
-// Promote makes this cluster the owner. It implements IMPORT CUTOVER and STANDBY PROMOTE.
+// Promote makes this cluster the primary. It implements IMPORT CUTOVER and STANDBY PROMOTE.
 type Promote struct {
 	Reach Reach
 	// Paired is set if the peer will accept this cluster's claim, and Active if the peer accepts
@@ -70,7 +70,7 @@ type Promote struct {
 func (e Promote) apply(s *State) ([]Action, error) {
 	fenceable := s.Phase == Following && e.Paired
 	switch {
-	case s.Peer.Kind == None, s.Owner:
+	case s.Peer.Kind == None, s.HoldsEpoch:
 		return nil, ErrPhase
 	case e.Reach == Denied:
 		return nil, ErrPeerDenied
@@ -91,7 +91,7 @@ func (e Promote) apply(s *State) ([]Action, error) {
 	return nil, nil
 }
 
-// Rollback returns ownership to Redis. It implements IMPORT ROLLBACK. The caller sends it twice:
+// Rollback makes Redis the primary again. It implements IMPORT ROLLBACK. The caller sends it twice:
 // first to make Redis a replica while this cluster keeps serving, and then with CaughtUp.
 type Rollback struct {
 	Peer     Peer // used only if the cluster has no peer; Redis must then already be its replica
@@ -141,13 +141,13 @@ func (Dissolve) apply(s *State) ([]Action, error) {
 	if s.Peer.Kind == None || s.Replicating() {
 		return nil, ErrPhase
 	}
-	primary, owner, reason := s.Phase == Primary, s.Owner, s.Reason
+	writable, holdsEpoch, reason := s.Phase == Primary, s.HoldsEpoch, s.Reason
 	if s.Phase == Releasing {
 		reason = reasonRolledBack
 	}
 	s.leave(reason)
-	s.Owner = owner
-	if primary {
+	s.HoldsEpoch = holdsEpoch
+	if writable {
 		s.Phase = Standalone
 	}
 	return nil, nil
@@ -160,7 +160,7 @@ func (Fence) apply(s *State) ([]Action, error) {
 	if !s.Writable() || s.Peer.Kind.IsRedis() {
 		return nil, ErrPhase
 	}
-	s.Phase, s.Owner, s.Unreplicated, s.Reason = Fenced, true, true, reasonOperator
+	s.Phase, s.HoldsEpoch, s.Unreplicated, s.Reason = Fenced, true, true, reasonOperator
 	return nil, nil
 }
 
@@ -176,16 +176,16 @@ func (e Unfence) apply(s *State) ([]Action, error) {
 	switch {
 	case s.Phase != Fenced:
 		return nil, ErrPhase
-	case paired && !s.Owner:
+	case paired && !s.HoldsEpoch:
 		return nil, ErrPaired
 	case paired:
 		s.Phase = Primary
 		return nil, nil
 	case e.Active:
 		return nil, ErrPeerActive
-	case !s.Owner && !e.AcceptLoss:
+	case !s.HoldsEpoch && !e.AcceptLoss:
 		return nil, ErrLoss
 	}
-	s.Phase, s.Owner = Standalone, true
+	s.Phase, s.HoldsEpoch = Standalone, true
 	return nil, nil
 }

@@ -6,40 +6,40 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // This file derives the role that clients see, and the fate of their connections, from the
-// cluster's ownership state. Package command rejects the reads and writes.
+// cluster's primacy state. Package command rejects the reads and writes.
 
-func (s *Server) ownership() *ownership.State {
-	if s.cfg.Ownership == nil {
+func (s *Server) primacy() *primacy.State {
+	if s.cfg.Primacy == nil {
 		return nil
 	}
-	return s.cfg.Ownership()
+	return s.cfg.Primacy()
 }
 
 // reportedRole returns the role that ROLE, INFO and HELLO show, and the state from which it was
 // derived. The master of a cluster that rejects writes is reported as a replica of the cluster's
 // peer, so that no client or proxy selects it. leader is true on the master in either case.
-func (l *localState) reportedRole() (r Role, leader bool, state *ownership.State) {
+func (l *localState) reportedRole() (r Role, leader bool, state *primacy.State) {
 	r = l.confirmedRole()
-	state = l.srv.ownership() // after the confirmation, so that it includes any committed fence
+	state = l.srv.primacy() // after the confirmation, so that it includes any committed fence
 	if !r.Master || state.Writable() {
 		return r, r.Master, state
 	}
 	host, port, _ := net.SplitHostPort(state.Peer.Addr) // empty if there is no peer
-	r = Role{MasterHost: host, Loading: state.Phase == ownership.Syncing, HandingOver: r.HandingOver}
+	r = Role{MasterHost: host, Loading: state.Phase == primacy.Syncing, HandingOver: r.HandingOver}
 	r.MasterPort, _ = strconv.Atoi(port)
 	r.LinkUp = state.Replicating() && (l.srv.cfg.PeerLinkUp == nil || l.srv.cfg.PeerLinkUp())
 	return r, true, state
 }
 
-// OwnershipChanged must be called after each log entry or snapshot that changes the ownership
+// PrimacyChanged must be called after each log entry or snapshot that changes the primacy
 // state. If the cluster has stopped accepting writes or reads, it closes the connections of
 // applications, so that they look for the master again and drop their client-side caches. Commands
-// in flight are answered first. OwnershipChanged does not block.
-func (s *Server) OwnershipChanged(prev, cur *ownership.State) {
+// in flight are answered first. PrimacyChanged does not block.
+func (s *Server) PrimacyChanged(prev, cur *primacy.State) {
 	lostWrites, lostReads := prev.Writable() && !cur.Writable(), prev.Readable() && !cur.Readable()
 	if !lostWrites && !lostReads {
 		return
@@ -52,7 +52,7 @@ func (s *Server) OwnershipChanged(prev, cur *ownership.State) {
 }
 
 // survivesFence reports whether the connection belongs to a replica, the peer or an operator, which
-// need it to complete the change of ownership.
+// need it to complete the change of primary.
 func (k *clientInfo) survivesFence() bool {
 	name := k.attrs().name
 	return k.psync.Load() != nil || k.managesPeer.Load() ||

@@ -1,9 +1,9 @@
-package ownership
+package primacy
 
 // Redis does not take part in the protocol. The cluster polls it, and brings its epoch record, its
 // fence and its Sentinels in line with the state.
 
-// Holder is the owner that Redis has recorded along with its epoch.
+// Holder is the side that Redis has recorded as the primary of its epoch.
 type Holder uint8
 
 // Holders of an epoch.

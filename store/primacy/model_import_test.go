@@ -1,6 +1,6 @@
 //go:build !race
 
-package ownership_test
+package primacy_test
 
 import (
 	"errors"
@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // Importing clusters that use the real state machine keep the invariants in importWorld.violation
@@ -25,7 +25,7 @@ func TestModelOfImport(t *testing.T) {
 		}
 		start := importWorld{redis: redisServer{holder: redisSide, master: redisSide}, sentinels: redisSide}
 		if m.clusters > 1 && !fullRun {
-			start.write = discarded // checks ownership only
+			start.write = discarded // checks the roles only
 		}
 		for i := range start.importers {
 			start.importers[i] = importer{State: neverPaired, unused: true}
@@ -49,7 +49,7 @@ const redisSide side = 2
 
 func (s side) String() string { return [...]string{"A", "B", "Redis"}[s] }
 
-var redisPeer = ownership.Peer{Kind: ownership.Redis, ID: "Redis"}
+var redisPeer = primacy.Peer{Kind: primacy.Redis, ID: "Redis"}
 
 type importWorld struct {
 	importers [2]importer
@@ -73,7 +73,7 @@ func (r *redisServer) serves() bool { return !r.fenced && r.master == redisSide 
 // An importer is a cluster. Only State and round exist in the product; the other fields model its
 // data and record the history that the invariants refer to.
 type importer struct {
-	*ownership.State
+	*primacy.State
 	round    round
 	unused   bool // still empty, and unknown to clients
 	hasWrite bool
@@ -85,7 +85,7 @@ func (c *importer) serves() bool { return c.Writable() && !c.unused }
 
 // A round is what remains to be done after a poll.
 type round struct {
-	actions   [6]ownership.Action
+	actions   [6]primacy.Action
 	sawFence  bool // the poll found Redis fenced
 	completes bool // Completed is sent after the last action
 	current   bool // nothing has been forced since the poll
@@ -129,7 +129,7 @@ func (w *importWorld) contested() bool {
 
 // exits are stated for cluster A only, because the model is symmetric.
 func (importModel) exits() []exit[importWorld] {
-	in := func(phase ownership.Phase) func(importWorld) bool {
+	in := func(phase primacy.Phase) func(importWorld) bool {
 		return func(w importWorld) bool { return w.importers[0].Phase == phase }
 	}
 	onRedis := func(w importWorld) bool {
@@ -138,22 +138,22 @@ func (importModel) exits() []exit[importWorld] {
 	return []exit[importWorld]{{
 		name: "the import is finished", using: documented,
 		reached: func(w importWorld) bool {
-			return in(ownership.Standalone)(w) && w.sentinels == 0 && !w.redis.serves() && !w.importers[1].serves()
+			return in(primacy.Standalone)(w) && w.sentinels == 0 && !w.redis.serves() && !w.importers[1].serves()
 		},
 	}, {
 		name: "Redis serves the clients", using: documented, reached: onRedis,
 	}, {
-		name: "A is standalone after losing Redis", using: alone("A"), reached: in(ownership.Standalone),
+		name: "A is standalone after losing Redis", using: alone("A"), reached: in(primacy.Standalone),
 	}, {
 		name: "Redis resumes after an abandoned cutover", using: unattended,
 		from: func(w importWorld) bool {
 			a := w.importers[0]
-			return w.redis.holder == 0 && (a.Replicating() || a.Phase == ownership.Fenced && hasPeer(a.State))
+			return w.redis.holder == 0 && (a.Replicating() || a.Phase == primacy.Fenced && hasPeer(a.State))
 		},
 		reached: func(w importWorld) bool { return w.redis.serves() && w.redis.holder != 0 },
 	}, {
 		name: "an interrupted rollback completes", using: unattended,
-		from: in(ownership.Releasing), reached: in(ownership.Fenced),
+		from: in(primacy.Releasing), reached: in(primacy.Fenced),
 	}}
 }
 
@@ -225,7 +225,7 @@ func (w importWorld) replicate(i side, to importMoves) {
 	halted := w.importers[i].Forced // the only reason to force a cutover that can reach Redis
 	if w.importers[i].Replicating() && !halted && w.redis.master == redisSide {
 		w.copyFromRedis(i)
-		step(&w.importers[i].State, ownership.Synced{})
+		step(&w.importers[i].State, primacy.Synced{})
 		to(move{automatic, i.String(), "catches up"}, w)
 	}
 }
@@ -239,37 +239,37 @@ func (w *importWorld) copyFromRedis(i side) {
 
 // Rounds.
 
-func (w *importWorld) observe(i side) ownership.Source {
+func (w *importWorld) observe(i side) primacy.Source {
 	r := &w.redis
-	source := ownership.Source{
+	source := primacy.Source{
 		Epoch: uint64(r.epoch), Fenced: !r.serves(), Replica: r.master == i, InService: w.sentinels != i,
 	}
 	switch {
 	case r.holder == 1-i, r.master == 1-i:
-		source.Holder = ownership.HeldByOther
+		source.Holder = primacy.HeldByOther
 	case r.holder == i:
-		source.Holder = ownership.HeldBySelf
+		source.Holder = primacy.HeldBySelf
 	}
 	return source
 }
 
 func (w importWorld) poll(i side, to importMoves) {
-	if next := w; w.importers[i].Phase == ownership.Promoting {
-		step(&next.importers[i].State, ownership.Abandon{})
+	if next := w; w.importers[i].Phase == primacy.Promoting {
+		step(&next.importers[i].State, primacy.Abandon{})
 		to(move{automatic, i.String(), "abandons the cutover"}, next)
 		to(move{local, i.String(), "abandons the cutover"}, next)
 	}
 	next := w
-	actions, _ := step(&next.importers[i].State, ownership.Silent{})
+	actions, _ := step(&next.importers[i].State, primacy.Silent{})
 	copy(next.importers[i].round.actions[:], actions)
 	to(move{fault, i.String(), "cannot reach Redis"}, next)
 
 	label := move{automatic, i.String(), "polls"}
-	if w.importers[i].Phase == ownership.Promoting {
+	if w.importers[i].Phase == primacy.Promoting {
 		label.kind = remote // a background round would abandon the cutover first
 	}
 	source := w.observe(i)
-	actions, _ = step(&w.importers[i].State, ownership.Observed{Source: source})
+	actions, _ = step(&w.importers[i].State, primacy.Observed{Source: source})
 	c := &w.importers[i]
 	if len(actions) == 0 {
 		c.doubt = settled
@@ -281,10 +281,10 @@ func (w importWorld) poll(i side, to importMoves) {
 }
 
 var actionNames = [...]string{
-	ownership.Drain: "Drain", ownership.WriteEpoch: "WriteEpoch", ownership.FenceRedis: "FenceRedis",
-	ownership.UnfenceRedis: "UnfenceRedis", ownership.Reverse: "Reverse", ownership.Detach: "Detach",
-	ownership.Redirect: "Redirect", ownership.Advertise: "Advertise", ownership.Disconnect: "Disconnect",
-	ownership.CheckEpoch: "CheckEpoch",
+	primacy.Drain: "Drain", primacy.WriteEpoch: "WriteEpoch", primacy.FenceRedis: "FenceRedis",
+	primacy.UnfenceRedis: "UnfenceRedis", primacy.Reverse: "Reverse", primacy.Detach: "Detach",
+	primacy.Redirect: "Redirect", primacy.Advertise: "Advertise", primacy.Disconnect: "Disconnect",
+	primacy.CheckEpoch: "CheckEpoch",
 }
 
 func (w importWorld) continueRound(i side, to importMoves) {
@@ -296,7 +296,7 @@ func (w importWorld) continueRound(i side, to importMoves) {
 		return
 	}
 	if action == 0 {
-		step(&w.importers[i].State, ownership.Completed{Epoch: c.Epoch, Phase: c.Phase})
+		step(&w.importers[i].State, primacy.Completed{Epoch: c.Epoch, Phase: c.Phase})
 		if r.current && !c.Forced {
 			c.doubt = settled
 		}
@@ -305,13 +305,13 @@ func (w importWorld) continueRound(i side, to importMoves) {
 	}
 	copy(r.actions[:], append(r.actions[1:len(r.actions):len(r.actions)], 0))
 	switch next := w; action {
-	case ownership.Reverse:
+	case primacy.Reverse:
 		next.reverse(i, false)
 		to(move{fault, i.String(), "Reverse is interrupted"}, next)
-	case ownership.Redirect:
+	case primacy.Redirect:
 		next.importers[i].round = round{actions: r.actions, sawFence: r.sawFence}
 		to(move{fault, i.String(), "Redirect fails"}, next)
-		if c.Phase == ownership.Primary {
+		if c.Phase == primacy.Primary {
 			next.importers[i].round = r
 			to(move{fault, i.String(), "Redirect skips the unreachable Sentinels"}, next)
 		}
@@ -326,44 +326,44 @@ func (w importWorld) continueRound(i side, to importMoves) {
 }
 
 // execute performs an action of cluster i, and reports whether it succeeded.
-func (w *importWorld) execute(i side, action ownership.Action) bool {
+func (w *importWorld) execute(i side, action primacy.Action) bool {
 	c, r := &w.importers[i], &w.redis
-	owner := redisSide
-	if c.Owner {
-		owner = i
+	holder := redisSide
+	if c.HoldsEpoch {
+		holder = i
 	}
 	switch action {
-	case ownership.Drain:
+	case primacy.Drain:
 		if r.master != redisSide {
 			return false
 		}
 		w.copyFromRedis(i)
-	case ownership.WriteEpoch:
+	case primacy.WriteEpoch:
 		if r.serves() && uint64(r.epoch) < c.Epoch {
-			r.epoch, r.holder = uint8(c.Epoch), owner
+			r.epoch, r.holder = uint8(c.Epoch), holder
 		}
-		return uint64(r.epoch) == c.Epoch && r.holder == owner
-	case ownership.CheckEpoch:
-		return uint64(r.epoch) == c.Epoch && r.holder == owner
-	case ownership.FenceRedis:
+		return uint64(r.epoch) == c.Epoch && r.holder == holder
+	case primacy.CheckEpoch:
+		return uint64(r.epoch) == c.Epoch && r.holder == holder
+	case primacy.FenceRedis:
 		r.fenced = true
-	case ownership.UnfenceRedis:
+	case primacy.UnfenceRedis:
 		r.fenced = r.fenced && !c.round.sawFence
-	case ownership.Reverse:
+	case primacy.Reverse:
 		w.reverse(i, true)
 		c.liable = false
-	case ownership.Detach:
+	case primacy.Detach:
 		r.master = redisSide
-	case ownership.Redirect:
-		hasWrite := owner == redisSide && r.hasWrite || owner == i && c.hasWrite
+	case primacy.Redirect:
+		hasWrite := holder == redisSide && r.hasWrite || holder == i && c.hasWrite
 		// The other importer can cut over just before a rollback's last action. The Sentinels then
 		// name the fenced Redis until that importer's next round.
-		overtaken := owner == redisSide && r.holder == 1-i
-		if w.sentinels != owner && !overtaken && (w.write == owed && !hasWrite || owner == i && !c.serves()) {
+		overtaken := holder == redisSide && r.holder == 1-i
+		if w.sentinels != holder && !overtaken && (w.write == owed && !hasWrite || holder == i && !c.serves()) {
 			w.broken = staleRedirect
 		}
-		w.sentinels = owner
-	case ownership.Advertise, ownership.Disconnect: // neither changes which side clients use
+		w.sentinels = holder
+	case primacy.Advertise, primacy.Disconnect: // neither changes which side clients use
 	}
 	return true
 }
@@ -465,21 +465,21 @@ func (w importWorld) restore(i side, to importMoves) {
 // without the flag, so a flag excuses a loss only if the state machine has warned of it.
 
 // polled applies the poll that precedes a command. The round's actions may all have failed.
-func (w *importWorld) polled(i side) ownership.Source {
+func (w *importWorld) polled(i side) primacy.Source {
 	source := w.observe(i)
-	step(&w.importers[i].State, ownership.Observed{Source: source})
+	step(&w.importers[i].State, primacy.Observed{Source: source})
 	return source
 }
 
 func (w importWorld) follow(i side, to importMoves) {
 	c, source := &w.importers[i], w.polled(i)
 	what := "import start"
-	e := ownership.Follow{
+	e := primacy.Follow{
 		Peer: redisPeer, Epoch: source.Epoch, Writable: !source.Fenced, Discard: c.unused,
-		Paired: source.Holder == ownership.HeldBySelf, Taken: source.Holder == ownership.HeldByOther,
+		Paired: source.Holder == primacy.HeldBySelf, Taken: source.Holder == primacy.HeldByOther,
 	}
 	_, err := step(&w.importers[i].State, e)
-	if errors.Is(err, ownership.ErrUnreplicated) {
+	if errors.Is(err, primacy.ErrUnreplicated) {
 		what, e.Discard, c.hasWrite, c.liable = "import start --discard", true, false, false
 		_, err = step(&w.importers[i].State, e)
 	}
@@ -490,9 +490,9 @@ func (w importWorld) follow(i side, to importMoves) {
 }
 
 func (w importWorld) cutover(i side, to importMoves) {
-	try := func(w importWorld, label move, e ownership.Promote) {
+	try := func(w importWorld, label move, e primacy.Promote) {
 		_, err := step(&w.importers[i].State, e)
-		if errors.Is(err, ownership.ErrLoss) {
+		if errors.Is(err, primacy.ErrLoss) {
 			label.what, e.AcceptLoss = label.what+" --accept-loss", true
 			_, err = step(&w.importers[i].State, e)
 			w.force(i)
@@ -501,26 +501,27 @@ func (w importWorld) cutover(i side, to importMoves) {
 			to(label, w)
 		}
 	}
-	try(w, move{local, i.String(), "(Redis is unreachable) import cutover"}, ownership.Promote{})
-	try(w, move{fault, i.String(), "(access is denied) import cutover"}, ownership.Promote{Reach: ownership.Denied, AcceptLoss: true})
+	try(w, move{local, i.String(), "(Redis is unreachable) import cutover"}, primacy.Promote{})
+	try(w, move{fault, i.String(), "(access is denied) import cutover"}, primacy.Promote{Reach: primacy.Denied, AcceptLoss: true})
 	open := !w.polled(i).Fenced
 	for _, halted := range []bool{false, true} {
-		try(w, move{remote, i.String(), "import cutover"}, ownership.Promote{Reach: ownership.Reached, Paired: open, Active: open, Halted: halted})
+		try(w, move{remote, i.String(), "import cutover"}, primacy.Promote{Reach: primacy.Reached, Paired: open, Active: open, Halted: halted})
 	}
 }
 
 // rollback excludes the case that the other cluster has missed this cluster's entire cutover while
-// it was the owner or had actions pending. Reverse erases the record that tells their fences apart.
+// it was the primary or had actions pending. Reverse erases the record that tells their fences
+// apart.
 func (w importWorld) rollback(i side, to importMoves) {
-	if other := &w.importers[1-i]; other.round.active() || other.Phase == ownership.Primary || other.Phase == ownership.Releasing {
+	if other := &w.importers[1-i]; other.round.active() || other.Phase == primacy.Primary || other.Phase == primacy.Releasing {
 		return
 	}
-	if next := w; w.importers[i].Phase == ownership.Standalone && w.importers[i].doubt == settled {
+	if next := w; w.importers[i].Phase == primacy.Standalone && w.importers[i].doubt == settled {
 		next.reverse(i, false)
 		to(move{remote, "Redis", "is made a replica by hand"}, next)
 	}
-	e := ownership.Rollback{Peer: redisPeer, Source: w.polled(i)}
-	if actions, _ := step(&w.importers[i].State, e); !slices.Contains(actions, ownership.Reverse) {
+	e := primacy.Rollback{Peer: redisPeer, Source: w.polled(i)}
+	if actions, _ := step(&w.importers[i].State, e); !slices.Contains(actions, primacy.Reverse) {
 		return
 	}
 	w.reverse(i, false)
@@ -537,20 +538,20 @@ func (w importWorld) rollback(i side, to importMoves) {
 
 func (w importWorld) localCommands(i side, to importMoves) {
 	name := i.String()
-	if w := w; accepts(&w.importers[i].State, ownership.Stop{}) {
+	if w := w; accepts(&w.importers[i].State, primacy.Stop{}) {
 		w.importers[i].hasWrite = false
 		to(move{local, name, "import abort"}, w)
 	}
-	if w := w; accepts(&w.importers[i].State, ownership.Dissolve{}) {
+	if w := w; accepts(&w.importers[i].State, primacy.Dissolve{}) {
 		to(move{local, name, "import finish"}, w)
 	}
-	if w := w; accepts(&w.importers[i].State, ownership.Fence{}) {
+	if w := w; accepts(&w.importers[i].State, primacy.Fence{}) {
 		to(move{local, name, "standby fence"}, w)
 	}
 	switch {
-	case accepts(&w.importers[i].State, ownership.Unfence{}):
+	case accepts(&w.importers[i].State, primacy.Unfence{}):
 		to(move{local, name, "standby unfence"}, w)
-	case accepts(&w.importers[i].State, ownership.Unfence{AcceptLoss: true}):
+	case accepts(&w.importers[i].State, primacy.Unfence{AcceptLoss: true}):
 		w.force(i)
 		to(move{local, name, "standby unfence --accept-loss"}, w)
 	}

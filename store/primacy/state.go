@@ -1,13 +1,14 @@
-// Package ownership is the state machine that decides whether this cluster or its peer accepts
-// writes. The peer is a Redis deployment during an import, or another cluster in a standby pair.
+// Package primacy is the state machine that decides whether this cluster or its peer is the
+// primary, which is the side that may accept writes. The peer is a Redis deployment during an
+// import, or another cluster in a standby pair.
 //
-// Every change of owner increments an epoch, which both sides record, and the higher epoch wins. A
-// side stops accepting writes before it lets the other side start, except in a forced promotion.
+// Every change of primary increments an epoch, which both sides record, and the higher epoch wins.
+// A side stops accepting writes before it lets the other side start, except in a forced promotion.
 //
 // The package is pure. It knows nothing about the log, the network or the data: the caller commits
 // the state that Step returns, and only then executes the actions.
-// See docs/adr/0061-ownership.md.
-package ownership
+// See docs/adr/0061-primacy.md.
+package primacy
 
 import (
 	"encoding/binary"
@@ -27,7 +28,7 @@ const (
 	Following               // has a complete copy, and applies the peer's writes
 	Promoting               // has claimed a new epoch, and waits until the peer is fenced and drained
 	Primary                 // accepts writes in place of the peer
-	Releasing               // has returned ownership to Redis, which is not serving clients yet
+	Releasing               // has returned the primary role to Redis, which is not serving clients yet
 	Fenced                  // neither accepts writes nor replicates, so its data may be stale
 )
 
@@ -36,7 +37,7 @@ func (p Phase) String() string {
 	return [...]string{"standalone", "syncing", "following", "promoting", "primary", "releasing", "fenced"}[p]
 }
 
-// State is a cluster's ownership record. The zero State, like a nil *State, describes a cluster
+// State is a cluster's primacy record. The zero State, like a nil *State, describes a cluster
 // that has never had a peer. States are comparable, and a stored State must not be modified.
 type State struct {
 	// Version identifies this revision of the record, so that a change is applied at most once.
@@ -47,7 +48,9 @@ type State struct {
 
 	Phase Phase
 	Epoch uint64
-	Owner bool // Epoch belongs to this cluster rather than to the peer
+	// HoldsEpoch is set if this cluster, rather than the peer, is the primary of Epoch. It does not
+	// imply the Primary phase: the cluster may still be Promoting, or Fenced by an operator.
+	HoldsEpoch bool
 	// Confirmed is set once the peer has recorded Epoch. For Redis, it also means that the servers'
 	// fences and the Sentinels match the epoch.
 	Confirmed bool
@@ -132,9 +135,11 @@ const MaxBytes = 32 << 10
 // format is the first byte of an encoded State.
 const format = 'O'
 
-var errMalformed = errors.New("malformed ownership record")
+var errMalformed = errors.New("malformed primacy record")
 
-func (s *State) flags() []*bool { return []*bool{&s.Owner, &s.Confirmed, &s.Forced, &s.Unreplicated} }
+func (s *State) flags() []*bool {
+	return []*bool{&s.HoldsEpoch, &s.Confirmed, &s.Forced, &s.Unreplicated}
+}
 
 func (s *State) texts() []*string {
 	p := &s.Peer

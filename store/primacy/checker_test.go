@@ -1,6 +1,6 @@
 //go:build !race
 
-package ownership_test
+package primacy_test
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/store/ownership"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // This file is a small explicit-state model checker. The specifications are in
@@ -206,23 +206,23 @@ func (p pool[T]) intern(v T) *T {
 }
 
 var (
-	states      = pool[ownership.State]{}
-	claims      = pool[ownership.Claim]{}
-	neverPaired = states.intern(ownership.State{})
+	states      = pool[primacy.State]{}
+	claims      = pool[primacy.Claim]{}
+	neverPaired = states.intern(primacy.State{})
 )
 
 type (
 	event interface {
 		comparable
-		ownership.Event
+		primacy.Event
 	}
 	input[E event] struct {
-		state *ownership.State
+		state *primacy.State
 		event E
 	}
 	output struct {
-		state   *ownership.State
-		actions []ownership.Action
+		state   *primacy.State
+		actions []primacy.Action
 		err     error
 	}
 )
@@ -230,9 +230,9 @@ type (
 // stepCache holds a map[input[E]]*output for each type of event E.
 var stepCache = map[reflect.Type]any{}
 
-// step replaces *s with the result of ownership.Step, which it caches. It drops the Reason of a
+// step replaces *s with the result of primacy.Step, which it caches. It drops the Reason of a
 // cluster without a peer, which is only shown to operators and would multiply the number of states.
-func step[E event](s **ownership.State, e E) ([]ownership.Action, error) {
+func step[E event](s **primacy.State, e E) ([]primacy.Action, error) {
 	cache, ok := stepCache[reflect.TypeFor[E]()].(map[input[E]]*output)
 	if !ok {
 		cache = map[input[E]]*output{}
@@ -240,7 +240,7 @@ func step[E event](s **ownership.State, e E) ([]ownership.Action, error) {
 	}
 	out := cache[input[E]{*s, e}]
 	if out == nil {
-		next, actions, err := ownership.Step(**s, e)
+		next, actions, err := primacy.Step(**s, e)
 		if !hasPeer(&next) {
 			next.Reason = ""
 		}
@@ -252,24 +252,24 @@ func step[E event](s **ownership.State, e E) ([]ownership.Action, error) {
 }
 
 // accepts is like step, but reports only whether the event was accepted.
-func accepts[E event](s **ownership.State, e E) bool {
+func accepts[E event](s **primacy.State, e E) bool {
 	_, err := step(s, e)
 	return err == nil
 }
 
 // backups returns the states that a cluster can have after a restore: that of a backup from each
 // epoch so far, and that of a backup from before it was first paired.
-func backups(s *ownership.State) []*ownership.State {
-	restored := []*ownership.State{neverPaired}
+func backups(s *primacy.State) []*primacy.State {
+	restored := []*primacy.State{neverPaired}
 	for backup := *s; backup.Epoch > 0; backup.Epoch-- {
 		next := states.intern(backup)
-		step(&next, ownership.Restored{})
+		step(&next, primacy.Restored{})
 		restored = append(restored, next)
 	}
 	return restored
 }
 
-func hasPeer(s *ownership.State) bool { return s.Peer.Kind != ownership.None }
+func hasPeer(s *primacy.State) bool { return s.Peer.Kind != primacy.None }
 
 // The models follow one write, which any side may acknowledge at any time. What holds for this
 // write therefore holds for all writes.
@@ -277,8 +277,8 @@ type writeStatus uint8
 
 const (
 	unwritten writeStatus = iota
-	owed                  // acknowledged, so every rightful owner must have it
-	forfeited             // acknowledged, but an operator has accepted that the owner may lack it
+	owed                  // acknowledged, so every rightful primary must have it
+	forfeited             // acknowledged, but an operator has accepted that the primary may lack it
 	discarded             // forfeited, and an operator has agreed to erase it
 )
 
@@ -286,8 +286,8 @@ func (s writeStatus) String() string {
 	return [...]string{"unwritten", "owed", "forfeited", "discarded"}[s]
 }
 
-func describe(s *ownership.State) string {
-	return fmt.Sprintf("%v@%d", s.Phase, s.Epoch) + flag(hasPeer(s), "peer="+s.Peer.ID) + flag(s.Owner, "owner") +
+func describe(s *primacy.State) string {
+	return fmt.Sprintf("%v@%d", s.Phase, s.Epoch) + flag(hasPeer(s), "peer="+s.Peer.ID) + flag(s.HoldsEpoch, "holds-epoch") +
 		flag(s.Confirmed, "confirmed") + flag(s.Forced, "forced") + flag(s.Unreplicated, "unreplicated")
 }
 

@@ -1,15 +1,15 @@
-package ownership
+package primacy
 
 // Claim is the part of its state that a cluster reports to its peer. The two clusters exchange
 // claims about once per second. Claims may be lost, delayed or repeated.
 type Claim struct {
-	Epoch    uint64 `json:"epoch"`
-	Peer     string `json:"peer"`     // cluster ID of the sender's peer; "" if it has none
-	Owner    bool   `json:"owner"`    // the epoch belongs to the sender
-	Writable bool   `json:"writable"` // the sender accepts writes
-	Paused   bool   `json:"paused"`   // the sender is a fenced owner, and may resume at any time
-	Forced   bool   `json:"forced"`   // see State.Forced
-	Joining  bool   `json:"joining"`  // the sender asks to become the receiver's standby
+	Epoch      uint64 `json:"epoch"`
+	Peer       string `json:"peer"`        // cluster ID of the sender's peer; "" if it has none
+	HoldsEpoch bool   `json:"holds-epoch"` // the epoch belongs to the sender
+	Writable   bool   `json:"writable"`    // the sender accepts writes
+	Paused     bool   `json:"paused"`      // the sender is a fenced primary that may resume at will
+	Forced     bool   `json:"forced"`      // see State.Forced
+	Joining    bool   `json:"joining"`     // the sender asks to become the receiver's standby
 }
 
 // inForce reports whether the sender accepts writes, or can start to without asking its peer.
@@ -21,8 +21,8 @@ const redisPeer = "redis"
 // Claim returns the claim that describes the state.
 func (s *State) Claim() Claim {
 	c := Claim{
-		Epoch: s.Epoch, Peer: s.Peer.ID, Owner: s.Owner, Writable: s.Writable(), Forced: s.Forced,
-		Paused: s.Phase == Fenced && s.Owner, Joining: s.Phase == Syncing && !s.Confirmed,
+		Epoch: s.Epoch, Peer: s.Peer.ID, HoldsEpoch: s.HoldsEpoch, Writable: s.Writable(), Forced: s.Forced,
+		Paused: s.Phase == Fenced && s.HoldsEpoch, Joining: s.Phase == Syncing && !s.Confirmed,
 	}
 	if s.Peer.Kind.IsRedis() {
 		c.Peer = redisPeer
@@ -57,7 +57,7 @@ func (s *State) heardPeer(c Claim) []Action {
 	if c.Epoch > s.Epoch {
 		s.adopt(c)
 	}
-	if c.Owner == s.Owner { // the clusters started to follow each other at the same time
+	if c.HoldsEpoch == s.HoldsEpoch { // the clusters started to follow each other at the same time
 		s.halt(reasonConflict)
 		return nil
 	}
@@ -78,12 +78,12 @@ func (s *State) heardPeer(c Claim) []Action {
 // adopt moves to the higher epoch of the peer's claim.
 func (s *State) adopt(c Claim) {
 	replicating := s.Replicating()
-	s.Epoch, s.Owner, s.Forced, s.Mark = c.Epoch, !c.Owner, false, ""
+	s.Epoch, s.HoldsEpoch, s.Forced, s.Mark = c.Epoch, !c.HoldsEpoch, false, ""
 	switch {
-	case s.Owner && !s.Writable() && !s.Unreplicated: // it has given up its data to follow the peer
+	case s.HoldsEpoch && !s.Writable() && !s.Unreplicated: // it has given up its data to follow the peer
 		s.halt(reasonConflict)
 	case s.Reason == reasonOperator: // only an operator lifts this fence
-	case s.Owner: // the peer has abandoned a promotion, or has become the standby again
+	case s.HoldsEpoch: // the peer has abandoned a promotion, or has become the standby again
 		s.takeOver()
 	case s.Phase == Promoting:
 		s.Phase = Following
@@ -100,7 +100,7 @@ func (s *State) heardFormerPeer(c Claim) {
 	case s.Replicating():
 		s.halt(reasonPeerLeft)
 		s.Epoch = c.Epoch
-	case !s.Owner: // the peer's earlier claims must not make this cluster the owner again
+	case !s.HoldsEpoch: // the peer's earlier claims must not make this cluster the primary again
 		s.Epoch = c.Epoch
 	case c.inForce() && c.Epoch > s.Epoch:
 		s.supersede(c)
@@ -121,7 +121,7 @@ func (s *State) heardStranger(c Claim, from Peer) {
 
 // supersede yields to a cluster outside the pair that accepts writes in a later epoch.
 func (s *State) supersede(c Claim) {
-	if s.Owner || s.Writable() {
+	if s.HoldsEpoch || s.Writable() {
 		s.leave(reasonSuperseded)
 		s.Epoch, s.Unreplicated = c.Epoch, true
 	}
