@@ -136,11 +136,15 @@ func (l *lifecycle) block() (woken <-chan wakeup, unblocked func()) {
 		l.sock.Interrupt()
 		<-done
 		l.sock.Resume()
-		l.bits.And(^uint32(stateBlocked))
+		l.endBlocked()
 	}
 }
 
+// beginBlocked marks the connection as blocked, unless it already is.
 func (l *lifecycle) beginBlocked() {
+	if l.is(stateBlocked) {
+		return
+	}
 	select {
 	case <-l.wake: // discard a stale wakeup from an earlier wait
 	default:
@@ -150,10 +154,15 @@ func (l *lifecycle) beginBlocked() {
 	}
 }
 
+func (l *lifecycle) endBlocked() { l.bits.And(^uint32(stateBlocked)) }
+
 // sleep is like block but reads ahead on the calling goroutine. It returns when interruptSleep or
 // unblock is called, a nonzero timeout expires, or the client disconnects. It may also return
 // spuriously. The done callback reports whether the awaited event has already happened.
-func (l *lifecycle) sleep(timeout time.Duration, done func() bool) (woken <-chan wakeup, unblocked func()) {
+//
+// The connection stays blocked until endBlocked, so a command that sleeps repeatedly misses no
+// wakeup in between.
+func (l *lifecycle) sleep(timeout time.Duration, done func() bool) {
 	if timeout > 0 {
 		l.sock.SetReadDeadline(clock.Deadline(timeout))
 	}
@@ -164,7 +173,6 @@ func (l *lifecycle) sleep(timeout time.Duration, done func() bool) (woken <-chan
 	}
 	l.setAsleep(false)
 	l.sock.Resume()
-	return l.wake, func() { l.bits.And(^uint32(stateBlocked)) }
 }
 
 func (l *lifecycle) setAsleep(on bool) {

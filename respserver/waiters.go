@@ -199,6 +199,7 @@ func (c *client) await(s *step) {
 		return
 	}
 	e, why := c.sleep(x, s.call.Spec.Do.Wait(s.call.Args).Timeout)
+	c.lc.endBlocked()
 	c.seg.timing.started += now() - started
 	switch {
 	case e.outcome == command.Replied:
@@ -221,19 +222,18 @@ var errUnblockedReply = resp.Err(resp.ErrUnblocked)
 
 // sleep waits until x completes or a nonzero timeout expires. If the wait is interrupted, it also
 // returns the reason. The connection's goroutine waits inside a socket read, so a blocked client
-// needs no extra goroutine. Push messages are still delivered.
+// needs no extra goroutine. Push messages are still delivered. The caller must call endBlocked.
 func (c *client) sleep(x *waiter, timeout time.Duration) (e waitResult, why wakeup) {
 	c.replies.mu.Unlock()
 	defer c.replies.mu.Lock()
 	until := now() + timeout
-	woken, unblocked := c.lc.sleep(timeout, func() bool {
+	c.lc.sleep(timeout, func() bool {
 		if role := c.srv.cfg.Roles.Role(); x.read == nil && !role.actsAsMaster() {
 			// The role changed before the client blocked, so CloseClients may have spared it.
 			c.lc.unblock(wakeClosing)
 		}
 		return len(x.result) > 0
 	})
-	defer unblocked()
 	var expired <-chan time.Time
 	if timeout > 0 {
 		t := time.NewTimer(until - now())
@@ -243,7 +243,7 @@ func (c *client) sleep(x *waiter, timeout time.Duration) (e waitResult, why wake
 	select {
 	case e = <-x.result:
 		return e, wakeNone
-	case why = <-woken:
+	case why = <-c.lc.wake:
 	case <-expired:
 		why = wakeTimeout
 	case <-c.lc.ctx.Done():

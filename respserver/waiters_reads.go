@@ -126,8 +126,10 @@ func readSize(args [][]byte, keys int) int64 {
 	return int64(size)
 }
 
-// repeatRead executes a blocking read until it finds data or stops waiting.
+// repeatRead executes a blocking read until it finds data or stops waiting. From its first sleep
+// on, the client counts as blocked, even while the read is being repeated.
 func (c *client) repeatRead(s *step) {
+	defer c.lc.endBlocked()
 	keys := make([]databaseKey, len(s.read.wait.Keys))
 	for i, key := range s.read.wait.Keys {
 		keys[i] = databaseKey{s.call.DB, string(key)}

@@ -1,12 +1,16 @@
 package respserver_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/respserver"
 )
 
 const (
@@ -94,6 +98,40 @@ func TestBlockedReadIsLocal(t *testing.T) {
 	w.stepDown()
 	p.wantClosed()
 	eventually(t, "the read is no longer watched", func() bool { return !w.waits.Watching() })
+}
+
+// hookedBarrier is a read barrier that calls a one-shot hook.
+type hookedBarrier struct{ hook atomic.Pointer[func()] }
+
+func (b *hookedBarrier) Confirm(context.Context) error {
+	if hook := b.hook.Swap(nil); hook != nil {
+		(*hook)()
+	}
+	return nil
+}
+
+// A read that is woken but finds nothing stays blocked while it is repeated: it is listed as
+// blocked, and CLIENT UNBLOCK ends it.
+func TestReadStaysBlockedWhileItIsRepeated(t *testing.T) {
+	var barrier hookedBarrier
+	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.ReadBarrier = &barrier })
+	p, q := w.dial(t), w.dial(t)
+	p.want("CLIENT ID", ":1")
+	p.sendBlocking(w.testServer, 1, readNew)
+	repeating, proceed := make(chan struct{}), make(chan struct{})
+	barrier.hook.Store(new(func() {
+		close(repeating)
+		<-proceed
+	}))
+	q.send("MULTI", "XADD k 1 f v", "DEL k", "EXEC")
+	q.wantAll("OK", "QUEUED", "QUEUED", "[1-0 :1]")
+	<-repeating
+	if list := q.do("CLIENT LIST ID 1"); !strings.Contains(list, " flags=b ") {
+		t.Errorf("CLIENT LIST shows %s", list)
+	}
+	q.want("CLIENT UNBLOCK 1 ERROR", ":1")
+	close(proceed)
+	p.wantAll("!UNBLOCKED client unblocked via CLIENT UNBLOCK")
 }
 
 // P7: A blocked XREAD checks permissions again before it returns entries.
