@@ -24,7 +24,7 @@ var (
 // of the master.
 func TestGettingStarted(t *testing.T) {
 	t.Parallel()
-	if !harness.Sandbox(t) {
+	if !testkit.Sandbox(t) {
 		return
 	}
 	run := newCheckout(t)
@@ -48,15 +48,12 @@ func TestGettingStarted(t *testing.T) {
 // The README's demo of session policies prints exactly what the README shows, and can be repeated.
 func TestSessionPolicyDemo(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	section := harness.Between(t, harness.ReadRepoFile(t, "README.md"), "\n## Log out everywhere\n", "\n## ")
 	step := tutorialStep.FindStringSubmatch(section)
 	install, demo, _ := strings.Cut(step[1], "\n")
 	// npm may need internet access, which the sandbox lacks.
 	testkit.InstallNode(t, harness.RepoPath(strings.TrimPrefix(install, "npm ci --prefix ")))
-	if !harness.Sandbox(t) {
+	if !testkit.Sandbox(t) {
 		return
 	}
 	run := newCheckout(t)

@@ -24,9 +24,6 @@ import (
 // helmClients returns a client library that verifies the server's name when it uses TLS.
 func helmClients(t *testing.T) (list []clientlib.Library) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	for _, l := range clientlib.All() {
 		if l.Name == "go-redis FailoverClient" {
 			list = append(list, l)
@@ -35,13 +32,13 @@ func helmClients(t *testing.T) (list []clientlib.Library) {
 	return clientlib.Build(t, list)
 }
 
-// helmSandbox is like harness.Sandbox, but first builds helm, which may need network access.
+// helmSandbox is like testkit.Sandbox, but first builds helm, which may need network access.
 func helmSandbox(t *testing.T) bool {
 	t.Helper()
 	if _, err := helm(t, "version"); err != nil {
 		t.Fatal(err)
 	}
-	return harness.Sandbox(t)
+	return testkit.Sandbox(t)
 }
 
 // P1, P8: a release with the default values requires a password on every port and serves an
@@ -78,8 +75,8 @@ func TestHelmReleaseServesAnotherHost(t *testing.T) {
 // P1: if three of five pods lose their volumes, they wait instead of bootstrapping a second
 // cluster. The maintenance Job then recovers the cluster from a remaining volume.
 func TestHelmReleaseRecoversFromLostMajority(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Long() {
+	t.Parallel()
+	if !testkit.Full() {
 		t.Skip("runs only with HOLDFAST_FULL=1")
 	}
 	if !helmSandbox(t) {

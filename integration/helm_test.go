@@ -40,9 +40,6 @@ var helmPath = sync.OnceValues(func() ([]byte, error) {
 // helm runs helm in the repository's root directory. The error includes its diagnostics.
 func helm(t testing.TB, args ...string) ([]byte, error) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	path, err := helmPath()
 	if err != nil {
 		t.Fatalf("build helm: %v", err)
@@ -242,7 +239,7 @@ func TestHelmRestartsPodsOnlyForDirectives(t *testing.T) {
 // A release's PrometheusRule passes the tests of deploy/prometheus/rules.yaml when the metrics come
 // from that release, and ignores the same metrics when they come from another release.
 func TestHelmAlertsCoverOnlyTheirRelease(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	list := render(t, "sessions", optionalObjects)
 	const job = "holdfast/default/sessions"
 	if monitor := fmt.Sprint(decodeSpec[any](t, list.find(t, "ServiceMonitor"))); !strings.Contains(monitor, "replacement:"+job+" targetLabel:job") {
@@ -270,7 +267,7 @@ func alertTests(t testing.TB, job string, own bool) (file map[string]any) {
 	var tests []any
 	for _, test := range objects(file["tests"]) {
 		var cases []any
-		keep := harness.Long()
+		keep := testkit.Full()
 		for _, c := range objects(test["alert_rule_test"]) {
 			for _, alert := range objects(c["exp_alerts"]) {
 				labels := alert["exp_labels"].(map[string]any)

@@ -141,11 +141,8 @@ func TestComposeSetupServesAnotherHost(t *testing.T) {
 
 func testSetup(t *testing.T, documented func(t testing.TB) setup, libraries []clientlib.Library) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	libraries = clientlib.Build(t, libraries) // may need internet access, which the sandbox lacks
-	if !harness.Sandbox(t) {
+	if !testkit.Sandbox(t) {
 		return
 	}
 	d := documented(t)

@@ -60,12 +60,12 @@ var tlsLibraries = harness.Pick(
 // host first need client certificates, which later become optional. All clients keep working
 // through a master crash, a rotation of the certificates and the CA, and a handover.
 func TestSecureGuideWithDebianPackage(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	if testing.Short() || os.Geteuid() != 0 {
 		t.Skip("starts processes as another user, which requires root")
 	}
 	libraries := clientlib.Build(t, slices.DeleteFunc(clientlib.All(), func(l clientlib.Library) bool { return !slices.Contains(tlsLibraries, l.Name) }))
-	if !harness.Sandbox(t) {
+	if !testkit.Sandbox(t) {
 		return
 	}
 	w := newWorkstation(t, addresses(guideBlocks(t, "2. ")[0]))

@@ -95,9 +95,6 @@ func TestOpenLoopCountsQueueing(t *testing.T) {
 
 // Every command of saddLarge adds a member, even after the prebuilt requests would have repeated.
 func TestLargeSetKeepsGrowing(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	c := cell{saddLarge, 2, 4}
 	opts := options{size: 1, keys: 10, cells: []cell{c}}
 	sys := system{addr: testkit.StartRedis(t).Addr(), ops: writeOps()}
@@ -124,9 +121,6 @@ func TestLargeSetKeepsGrowing(t *testing.T) {
 // The consumer workload acknowledges the entries that it reads, and keeps both the stream and the
 // group's backlog at their initial lengths.
 func TestConsumersKeepUp(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	s := stream{shortStream}
 	c := cell{s.ops()[0].name, 2, 4}
 	opts := options{size: 1, keys: 10, streams: []stream{s}}
@@ -158,9 +152,6 @@ func TestConsumersKeepUp(t *testing.T) {
 
 // The sections that measure single processes run to completion and print their tables.
 func TestMemorySectionsRun(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	for name, want := range map[string]string{
 		"memory":      "| during a collection |",
 		"connections": "| 3 connections, pipeline 16 |",

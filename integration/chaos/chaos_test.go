@@ -34,10 +34,7 @@ const (
 // P1 to P6: the workloads find no violation while real processes are subjected to random,
 // overlapping faults. P8: the cluster becomes healthy once the faults end.
 func TestGuaranteesHoldUnderRandomFaults(t *testing.T) {
-	harness.Parallel(t)
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	t.Parallel()
 	if *seed == 0 {
 		flag.Set("seed", strconv.FormatUint(1+rand.Uint64N(1e9), 10)) // the sandbox inherits flags
 	}
@@ -45,7 +42,7 @@ func TestGuaranteesHoldUnderRandomFaults(t *testing.T) {
 	cfg := drawConfig(random)
 	t.Logf("seed %d: %+v", *seed, cfg)
 	var network *testkit.Network
-	if err := testkit.CheckNamespaces(t.Context()); err != nil && !harness.Long() {
+	if err := testkit.CheckNamespaces(t.Context()); err != nil && !testkit.Full() {
 		t.Logf("omitting partitions, because namespaces are unavailable: %v", err)
 	} else if testkit.Sandbox(t) {
 		network = testkit.NewNetwork(t, cfg.nodes)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 	"github.com/holdfast/holdfast/internal/testkit/partition"
 )
@@ -11,8 +12,8 @@ import (
 // P1: Holdfast loses no acknowledged write when the master and some of its clients are partitioned
 // from the majority.
 func TestPartitionLosesNoWritesInHoldfast(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	if lost := writesLostInPartition(t, partition.StartHoldfast(t, "")); lost > 0 {
@@ -22,8 +23,8 @@ func TestPartitionLosesNoWritesInHoldfast(t *testing.T) {
 
 // Redis loses writes in the same scenario, which shows that the scenario can detect a loss.
 func TestPartitionLosesWritesInRedis(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	if writesLostInPartition(t, partition.StartRedis(t, "redis-server")) == 0 {
@@ -33,10 +34,10 @@ func TestPartitionLosesWritesInRedis(t *testing.T) {
 
 // Redis still loses writes with the strictest settings that tolerate a node failure.
 func TestPartitionLosesWritesInRedisWithMinReplicas(t *testing.T) {
-	if !harness.Long() {
+	if !testkit.Full() {
 		t.Skip("runs only with HOLDFAST_FULL=1")
 	}
-	if !harness.Sandbox(t) {
+	if !testkit.Sandbox(t) {
 		return
 	}
 	if writesLostInPartition(t, partition.StartRedis(t, "redis-server", "--min-replicas-to-write", "1", "--min-replicas-max-lag", "1")) == 0 {

@@ -16,8 +16,8 @@ import (
 // ioredis in Sentinel mode while the master is killed twice. No user is logged out, no acknowledged
 // write is lost, and in full test runs, each outage lasts less than 2 s.
 func TestExpressKeepsUsersLoggedIn(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	job := startExpress(t, c)
 	for range 2 {
 		time.Sleep(1500 * time.Millisecond)
@@ -35,7 +35,7 @@ func TestExpressKeepsUsersLoggedIn(t *testing.T) {
 	if seen.StillLoggedIn != clientlib.ExpressUsers {
 		t.Errorf("%d of %d users are still logged in", seen.StillLoggedIn, clientlib.ExpressUsers)
 	}
-	if ms := slices.Max(append(seen.Outages, 0)); harness.Long() && ms >= 2000 {
+	if ms := slices.Max(append(seen.Outages, 0)); testkit.Full() && ms >= 2000 {
 		t.Errorf("outage of %d ms, want less than 2 s", ms)
 	}
 	if seen.Pages < 2*clientlib.ExpressUsers {
@@ -45,7 +45,7 @@ func TestExpressKeepsUsersLoggedIn(t *testing.T) {
 
 // P8: no page request fails during a rolling restart.
 func TestExpressSurvivesRollingRestart(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	job := startExpress(t, c)
 	for range harness.Pick(1, 2) {

@@ -41,7 +41,7 @@ func startBlocked(t testing.TB, n *testkit.Node, args ...string) *testkit.Client
 // Blocked clients are served in FIFO order, whichever node they are connected to.
 func TestBlockedClientsShareOneQueue(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	at := c.WaitHealthy(harness.Timeout)
 	producer := testkit.MustDial(t, c.Nodes[at].Addr())
 	var waiting []*testkit.Client
@@ -70,7 +70,7 @@ func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 	t.Parallel()
 	testkit.Retry(t, 3, func(t testing.TB) {
 		const workers = 20
-		c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+		c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 		at := c.WaitHealthy(harness.Timeout)
 		producer, replica := testkit.MustDial(t, c.Nodes[at].Addr()), c.Nodes[(at+1)%3]
 		for range workers {
@@ -161,7 +161,7 @@ func (s *consumers) goRedis(client *redis.Client) (failures []error) {
 // delivery.
 func TestQueuesSurviveMasterChanges(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	c.WaitHealthy(harness.Timeout)
 	lost, closed, failures := runQueues(t, c, "handover", func() {
 		old := c.Nodes[c.WaitHealthy(harness.Timeout)]

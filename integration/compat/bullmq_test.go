@@ -12,9 +12,6 @@ import (
 // P1, P8: the master is killed while BullMQ runs delayed, repeated, prioritized and retried jobs
 // and flows. Every acknowledged job completes once, and QueueEvents reports each completion.
 func TestBullMQSurvivesMasterCrash(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	t.Parallel()
 	for _, library := range clientlib.BullMQPackages {
 		t.Run(library, func(t *testing.T) {

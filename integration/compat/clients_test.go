@@ -22,9 +22,6 @@ var onlyClients = flag.String("clients", "", "run only the clients whose names m
 // temporary loss of quorum. No acknowledged increment is lost, and outages do not exceed the
 // library's retry delays.
 func TestEveryClientKeepsWorking(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	only := regexp.MustCompile(*onlyClients)
 	var groups []clientlib.Batch
 	for _, b := range clientlib.Batches {
@@ -39,7 +36,7 @@ func TestEveryClientKeepsWorking(t *testing.T) {
 	t.Run("Holdfast", func(t *testing.T) {
 		for i, b := range groups {
 			t.Run(b.Name, func(t *testing.T) {
-				harness.Parallel(t)
+				t.Parallel()
 				s := &covered[i]
 				testkit.Retry(t, harness.Pick(2, 1), func(try testing.TB) {
 					*s = clientlib.Scenario{T: t, System: deployment.StartHoldfast(try)}
@@ -54,11 +51,11 @@ func TestEveryClientKeepsWorking(t *testing.T) {
 	for i := range covered {
 		table.Add(t, &covered[i])
 	}
-	if harness.Long() {
+	if testkit.Full() {
 		runOnRedis(t, groups, table)
 	}
 	t.Logf("%s", table)
-	if harness.Long() && !t.Failed() {
+	if testkit.Full() && !t.Failed() {
 		table.CompareWithRedis(t)
 		if *writeOutages {
 			table.WriteToDocs(t)

@@ -33,9 +33,6 @@ var clusterLibraries = []clientlib.Library{
 // P1, P8: six libraries in cluster mode keep working through a master crash and a handover. No
 // acknowledged increment is lost. During a handover no increment fails or is executed twice.
 func TestClusterClientsKeepWorking(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	libraries := clientlib.Build(t, clusterLibraries)
 	s := &clientlib.Scenario{}
 	testkit.Retry(t, harness.Pick(2, 1), func(try testing.TB) {

@@ -255,9 +255,6 @@ FLUSHALL x
 // field.
 func TestOneShardLooksLikeRedisCluster(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	systems := [2]*shard{startRedisShard(t), startShard(t)}
 	for _, proto := range []string{"2", "3"} {
 		for at, role := range []string{"master", "replica"} {
@@ -306,9 +303,6 @@ var clusterScripts = []string{
 // transactions and on a forwarding replica.
 func TestClusterModeScriptsUseOneSlot(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	reference, ours := startRedisShard(t), startShard(t, "--replica-mode", "forward")
 	want := testkit.MustDial(t, reference.addrs[0])
 	for _, addr := range ours.addrs[:2] {

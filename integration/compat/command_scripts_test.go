@@ -20,7 +20,7 @@ var rewrite = flag.Bool("rewrite", false, "update the scripts in integration/tes
 func TestScriptsOverSockets(t *testing.T) {
 	t.Parallel()
 	debug := []string{"--enable-debug-command", "yes"}
-	one, three := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: debug}), harness.StartCluster(t, testkit.ClusterOptions{Size: 3, Args: debug})
+	one, three := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: debug}), testkit.StartCluster(t, testkit.ClusterOptions{Size: 3, Args: debug})
 	reference := differential.StartRedis(t)
 	for i, path := range differential.ScriptPaths(t) {
 		s, err := script.Parse(path)
@@ -111,7 +111,7 @@ func rewriteScripts(t *testing.T, o testkit.Oracle) {
 
 // Every command and subcommand appears in at least one script.
 func TestEveryCommandHasAScript(t *testing.T) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	m := harness.DialMaster(t, c)
 	covered := map[string]bool{}
 	for _, path := range differential.ScriptPaths(t) {

@@ -16,7 +16,7 @@ import (
 // redis-server does, in RESP2 and RESP3, and end up with the same data. The test uses little CPU,
 // so full test runs use several clusters of each size concurrently.
 func TestRandomCommandsOverSockets(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	for _, clusters := range []struct{ size, count, rounds int }{{1, harness.Pick(1, 2), harness.Pick(40, 300)}, {3, harness.Pick(1, 2), harness.Pick(30, 200)}} {
 		for i := range clusters.count {

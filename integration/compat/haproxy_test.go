@@ -75,9 +75,6 @@ func waitProxyReady(t testing.TB, addr string) {
 // get replies on it, even READONLY errors.
 func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	s := deployment.StartHoldfast(t)
 	stop := make(chan struct{})
 	var wait sync.WaitGroup

@@ -12,7 +12,7 @@ import (
 
 // On an idle cluster, replicas and client-side caches reflect each write immediately.
 func TestIdleReplicasAreUpToDate(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{NodeArgs: func(int) []string { return []string{"--dir", testkit.MemoryDir(t)} }})
 	at := c.WaitHealthy(harness.Timeout)
 	replicas := []string{c.Nodes[(at+1)%3].Addr(), c.Nodes[(at+2)%3].Addr()}

@@ -130,7 +130,7 @@ func TestInfoFieldsMatchRedis(t *testing.T) {
 // INFO counts the hashes with field TTLs and the fields that have expired.
 func TestInfoCountsFieldExpiry(t *testing.T) {
 	t.Parallel()
-	checkFieldExpiryCounts(t, harness.DialMaster(t, harness.StartCluster(t, testkit.ClusterOptions{Size: 1})))
+	checkFieldExpiryCounts(t, harness.DialMaster(t, testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})))
 }
 
 // Redis 8 reports the same counts.

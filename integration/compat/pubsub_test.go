@@ -191,7 +191,7 @@ func subscribePython(t testing.TB, n *testkit.Node) func() []string {
 // Accessing an expired key publishes its event immediately, without waiting for the master's next
 // expiry scan.
 func TestSpringSessionReceivesExpiredEvents(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	m := harness.DialMaster(t, c)
 	if r := m.MustDo(t, "CONFIG", "GET", "notify-keyspace-events"); string(r.Elems[1].Text) != "" {
@@ -237,7 +237,7 @@ func checkExpiredEvents(t testing.TB, m *testkit.Client, n *testkit.Node) {
 	}
 	median := harness.Quantile(late, 0.5)
 	t.Logf("event delay: median %v, max %v", median, harness.Quantile(late, 1))
-	if harness.Long() && median > 10*time.Millisecond {
+	if testkit.Full() && median > 10*time.Millisecond {
 		t.Errorf("median delay of the expired event = %v", median)
 	}
 }
@@ -272,7 +272,7 @@ func (w *eventSession) Events() ([]string, error) {
 // Every command publishes the same keyspace events as in redis-server.
 func TestKeyspaceEventsMatchRedis(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--enable-debug-command", "yes", "--notify-keyspace-events", "KEA"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--enable-debug-command", "yes", "--notify-keyspace-events", "KEA"}})
 	addr := c.Nodes[c.WaitMaster(harness.Timeout)].Addr()
 	for _, path := range script.Paths(t, harness.RepoPath("internal/command/testdata")) {
 		s, err := script.Parse(path)

@@ -245,7 +245,7 @@ func TestSentinelPortMatchesRedis(t *testing.T) {
 }
 
 func compareSentinelPorts(t testing.TB) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	o := startOracle(t)
 	at := c.WaitHealthy(harness.Timeout)
 	seen := map[string]bool{}
@@ -429,7 +429,7 @@ func replyTypes(r testkit.Reply) string {
 func TestNewAddressIsAdvertisedAfterRestart(t *testing.T) {
 	files := make([]string, 3)
 	dir := t.TempDir()
-	c := harness.StartCluster(t, testkit.ClusterOptions{NodeArgs: func(i int) []string {
+	c := testkit.StartCluster(t, testkit.ClusterOptions{NodeArgs: func(i int) []string {
 		files[i] = filepath.Join(dir, strconv.Itoa(i))
 		if err := os.WriteFile(files[i], nil, 0o600); err != nil {
 			t.Fatal(err)

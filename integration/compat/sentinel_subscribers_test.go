@@ -49,9 +49,6 @@ var subscribers = []subscriber{
 // P3, P8: after a handover, every node publishes a message that each modeled library recognizes,
 // and a subsequent query returns the new master.
 func TestSubscribersRecognizeHandover(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	t.Parallel()
 	s := deployment.StartHoldfastWith(t, func(int) []string { return []string{"--election-timeout", harness.StableTimeout.String()} })
 	old := s.WaitSettled(t)
@@ -109,9 +106,6 @@ func (s subscriber) waitForSwitch(c *testkit.Client) (to string, err error) {
 // soon stops returning an address. From then on, the node closes or refuses connections, which
 // makes every library try the next Sentinel. Queries succeed again once the quorum is restored.
 func TestSentinelQueriesWithoutQuorum(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	t.Parallel()
 	s := deployment.StartHoldfast(t)
 	at := s.WaitSettled(t)

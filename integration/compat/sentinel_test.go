@@ -18,7 +18,7 @@ import (
 // and a usable quorum.
 func TestSentinelViewOfHealthyCluster(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	testkit.Eventually(t, harness.Timeout, "all Sentinel ports agree", func() error {
 		at, err := c.FindMaster()
 		if err != nil {
@@ -94,7 +94,7 @@ func checkFields(what string, r testkit.Reply, want map[string]string) error {
 // P8: replies to unknown commands and to client handshake commands match Redis Sentinel's.
 func TestSentinelRepliesMatchRedis(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	primary := testkit.StartRedis(t)
 	reference := testkit.StartSentinel(t, primary, testkit.MasterName)
 	want, got := testkit.MustDial(t, reference.Addr()), testkit.MustDial(t, c.Nodes[0].SentinelAddr())

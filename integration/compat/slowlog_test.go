@@ -31,7 +31,7 @@ with redis.Redis(host, int(port), decode_responses=True).monitor() as m:
 
 // P8: redis-cli, redis-py and go-redis can parse the replies to SLOWLOG, LATENCY and MONITOR.
 func TestLibrariesParseSlowlogAndLatency(t *testing.T) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--enable-debug-command", "yes", "--latency-monitor-threshold", "30"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--enable-debug-command", "yes", "--latency-monitor-threshold", "30"}})
 	addr := c.Nodes[c.WaitMaster(harness.Timeout)].Addr()
 	testkit.MustDial(t, addr).MustDo(t, "DEBUG", "SLEEP", "0.04")
 	_, port, _ := strings.Cut(addr, ":")

@@ -144,7 +144,7 @@ func (r rueidisCache) checkCoherence(t testing.TB, m harness.Doer, when string) 
 // failover.
 func TestRueidisCaches(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	var r rueidisCache
 	testkit.Eventually(t, harness.Timeout, "rueidis finds the master", func() (err error) {
 		r.Client, err = rueidis.NewClient(rueidis.ClientOption{

@@ -220,9 +220,6 @@ var transcripts = []transcript{
 // P8: each library that has a transcript receives the replies that its parser requires, with and
 // without pipelining.
 func TestClientTranscripts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	s := deployment.StartHoldfast(t)
 	at := s.WaitSettled(t)
 	host, port, _ := net.SplitHostPort(s.Machines[at].Data)

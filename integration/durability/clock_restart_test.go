@@ -19,11 +19,11 @@ func TestTimeIsCorrectAfterRestart(t *testing.T) {
 
 func restartWithLog(t testing.TB) {
 	t.Helper()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3), Tags: []string{"faults"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3), Tags: []string{"faults"}})
 	workload.Fill(t, c, "key:", harness.Pick(1_000, 500_000))
 	for _, n := range c.Nodes {
 		n.Kill9()
-		if !harness.Long() {
+		if !testkit.Full() {
 			// The long interval ensures that only one append is delayed.
 			harness.InjectFaults(t, n, map[string]any{"store_delay_ms": 1500, "store_every_ms": 60_000})
 		}

@@ -27,8 +27,8 @@ func waitGauge(t testing.TB, n *testkit.Node, name string, want float64) {
 // P4: if the master's wall clock is an hour off, metrics and a warning report the skew, and cluster
 // time stays with the other clocks.
 func TestWrongWallClockIsReported(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	wrong := c.Nodes[c.WaitMaster(harness.Timeout)]
 	other := harness.OtherNodes(c, wrong)[0]
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
@@ -45,10 +45,10 @@ func TestWrongWallClockIsReported(t *testing.T) {
 // P4: once a majority of wall clocks have agreed for a minute that cluster time is behind, cluster
 // time steps forward to match them. The step is reported in a warning and a metric.
 func TestAgreedStepIsFollowedAfterAMinute(t *testing.T) {
-	if !harness.Long() {
+	if !testkit.Full() {
 		t.Skip("takes more than a minute")
 	}
-	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	i := c.WaitHealthy(harness.Timeout)
 	for _, n := range c.Nodes[:2] {
 		shiftWall(t, n, 10*time.Second)

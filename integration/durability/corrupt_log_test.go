@@ -14,11 +14,8 @@ import (
 // P1, P6: if a stopped replica's log is corrupt, the replica refuses to start and reports where the
 // corruption is. The procedure in docs/runbook.md repairs the node.
 func TestCorruptLogStopsTheNode(t *testing.T) {
-	harness.Parallel(t)
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	m := harness.NewRetryClient(t, c)
 	m.MustDo(t, "SET", "role", "GUEST")
 	m.MustDo(t, "SET", "other", "v")

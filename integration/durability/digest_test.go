@@ -16,9 +16,9 @@ import (
 // a nonzero code at the next checkpoint. The other nodes keep serving. After a restart, the node's
 // state matches the log again.
 func TestFlippedBitStopsTheNode(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	const every = 200
-	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--digest-every", fmt.Sprint(every)}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--digest-every", fmt.Sprint(every)}})
 	m := harness.NewRetryClient(t, c)
 	for _, role := range []string{"replica", "master"} {
 		t.Run(role, func(t *testing.T) {

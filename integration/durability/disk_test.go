@@ -35,7 +35,7 @@ func waitWritesAccepted(t testing.TB, c *testkit.Cluster, limit time.Duration) {
 // but reads are served and keys expire. Writes resume once space is freed. A full disk on a single
 // replica has no effect.
 func TestLowDisks(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	lead := c.WaitHealthy(harness.Timeout)
 	m := testkit.MustDial(t, c.Nodes[lead].Addr())
@@ -94,8 +94,8 @@ func TestLowDisks(t *testing.T) {
 // are served, and writes wait and then succeed. In full test runs, the hang outlasts every command
 // timeout.
 func TestSingleNodeWaitsForHungDisk(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Tags: []string{"faults"}})
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Tags: []string{"faults"}})
 	n := c.Nodes[0]
 	writer, reader, sentinel := testkit.MustDial(t, n.Addr()), testkit.MustDial(t, n.Addr()), testkit.MustDial(t, n.SentinelAddr())
 	writer.MustDo(t, "SET", "k", "old")

@@ -15,11 +15,11 @@ import (
 // P4, P8: 50,000 keys that expire in the same second are removed from every node. Meanwhile, reads
 // of other keys have a p99 below 10 ms.
 func TestMassExpiry(t *testing.T) {
-	if !harness.Long() {
+	if !testkit.Full() {
 		t.Skip("measures latency; requires HOLDFAST_FULL=1")
 	}
 	const keys, limit = 50_000, 10 * time.Millisecond
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	m := harness.DialMaster(t, c)
 	m.MustDo(t, "SET", "stays", "here")
 	expireAt := harness.ClusterTime(t, m).Add(8 * time.Second)

@@ -22,7 +22,7 @@ import (
 // master replies. Tracing slows the nodes and may cause elections, so the test allows several
 // attempts. A premature reply always fails the test.
 func TestReplyComesAfterSyncOnMajority(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for _, logStore := range []string{"wal", "boltdb"} {
 		t.Run(logStore, func(t *testing.T) {
 			test := t
@@ -32,7 +32,7 @@ func TestReplyComesAfterSyncOnMajority(t *testing.T) {
 }
 
 func replyComesAfterSync(t, test testing.TB, logStore string) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--log-store", logStore}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--log-store", logStore}})
 	var tracers []*tracer
 	for _, n := range c.Nodes {
 		tracers = append(tracers, trace(t, n))
@@ -130,10 +130,10 @@ func syncedAt(list []call, dir, marker string) (at float64, file string, ok bool
 // P1: a killed process may leave votes and entries that were written but not synced. After a
 // restart, the node treats them as durable, so it must sync all files before reading them.
 func TestFilesAreSyncedBeforeReadAfterCrash(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for _, logStore := range []string{"wal", "boltdb"} {
 		t.Run(logStore, func(t *testing.T) {
-			c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--log-store", logStore}})
+			c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--log-store", logStore}})
 			c.WaitMaster(harness.Timeout)
 			n := c.Nodes[0]
 			testkit.MustDial(t, n.Addr()).MustDo(t, "SET", "k", "v")

@@ -52,8 +52,8 @@ func hasReserve(n *testkit.Node) bool {
 // hands over. When all nodes are below the threshold, writes are rejected, but reads are still
 // served, a new master can be elected and the reserve is kept. Writes resume once space is freed.
 func TestFullFileSystemsRejectWrites(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	c, disks := startOnDisks(t)
@@ -90,8 +90,8 @@ func TestFullFileSystemsRejectWrites(t *testing.T) {
 // needs more space. The others keep serving, and no acknowledged write is lost. Once space is
 // freed, the node can restart and catch up.
 func TestFullFileSystemStopsTheNode(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	c, disks := startOnDisks(t, "--election-timeout", harness.StableTimeout.String()) // the replica must not become master

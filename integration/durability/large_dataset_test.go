@@ -16,8 +16,8 @@ import (
 // missed 200,000 writes catches up and has the same data. Short runs use fewer keys and allow more
 // time.
 func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	keys, missed := harness.Pick(75_000, 1_000_000), harness.Pick(25_000, 200_000)
 	took := workload.Fill(t, c, "key:", keys)
 	t.Logf("%d keys written in %v", keys, took.Round(time.Millisecond))

@@ -28,7 +28,7 @@ import (
 // P1, P7: a node rejects a data directory whose identity file, snapshot or log was written by a
 // newer release. It exits with a message and a nonzero code, and leaves the directory unchanged.
 func TestNewerDataDirectoryIsRejected(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for what, c := range map[string]struct {
 		update  func(t testing.TB, dir string) // simulates the other release's changes
 		message string
@@ -39,7 +39,7 @@ func TestNewerDataDirectoryIsRejected(t *testing.T) {
 		"entry":    {newerEntry, "requires a newer release"},
 	} {
 		t.Run(what, func(t *testing.T) {
-			cluster := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
+			cluster := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
 			n := cluster.Nodes[0]
 			m := harness.DialMaster(t, cluster)
 			for range 2 { // Raft retains two snapshots and falls back to the older one

@@ -14,8 +14,8 @@ import (
 // P1: a node on a 256 MiB disk keeps accepting writes while the same 16 MiB of values is
 // overwritten eight times, because it truncates its log in time. The data survives a kill.
 func TestSmallVolumeKeepsAcceptingWrites(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	const (

@@ -146,7 +146,7 @@ func TestSentinelEvents(t *testing.T) {
 }
 
 func checkSentinelEvents(t testing.TB) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	at := c.WaitMaster(harness.Timeout)
 	m, r, x := c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
 	harness.WaitHealthRecord(t)

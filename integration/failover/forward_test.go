@@ -20,8 +20,8 @@ func forwardFlags() []string { return []string{"--replica-mode", "forward"} }
 // When replica-mode is set to "forward", a replica gives the same replies as the master in RESP2
 // and RESP3, except for commands about the node itself.
 func TestForwardedScripts(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(forwardFlags(), "--enable-debug-command", "yes")})
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: append(forwardFlags(), "--enable-debug-command", "yes")})
 	replica := func() string { return c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%len(c.Nodes)].Addr() }
 	// Skip these scripts, because replies such as ROLE and HELLO depend on the node's role.
 	nodeSpecific := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"}
@@ -49,7 +49,7 @@ func TestForwardedScripts(t *testing.T) {
 // P5, P8: clients of the forwarding replicas see no errors during a handover, and no increment is
 // lost or duplicated.
 func TestHandoverUnderForwardedLoad(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
 	old := c.WaitHealthy(harness.Timeout)
 	var total atomic.Int64
@@ -82,7 +82,7 @@ func TestHandoverUnderForwardedLoad(t *testing.T) {
 // On a forwarding replica, WAIT returns how many of the master's replicas have received the
 // connection's writes.
 func TestForwardedWait(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
 	old := c.WaitHealthy(harness.Timeout)
 	r := testkit.MustDial(t, c.Nodes[(old+1)%3].Addr())
@@ -105,7 +105,7 @@ func TestForwardedWait(t *testing.T) {
 
 // A replica forwards large values and long pipelines completely and in order.
 func TestForwardedLargeValuesAndPipelines(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
 	r := testkit.MustDial(t, c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%3].Addr())
 	big := strings.Repeat("x", harness.Pick(3, 20)<<20)
@@ -132,7 +132,7 @@ func TestForwardedLargeValuesAndPipelines(t *testing.T) {
 // P1, P5: forwarded commands are subject to the master's disk space checks. While space is low,
 // writes are rejected and reads are served, including in transactions.
 func TestForwardedWritesWithLowDisk(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: append(forwardFlags(),
 		"--replica-priority", "0", // so that the master cannot hand over
 	)})
@@ -168,7 +168,7 @@ func TestForwardedWritesWithLowDisk(t *testing.T) {
 // nodes. The replica rejects the same invalid values as the master. If forwarding is off, only the
 // master can change cluster settings.
 func TestForwardedConfigSet(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
 	lead := c.WaitHealthy(harness.Timeout)
 	r := testkit.MustDial(t, c.Nodes[(lead+1)%3].Addr())

@@ -31,7 +31,7 @@ func runHandoverTest(t *testing.T, run func(t testing.TB, c *testkit.Cluster, j 
 	t.Helper()
 	test := t
 	testkit.Retry(t, 4, func(t testing.TB) {
-		c := harness.StartCluster(t, testkit.ClusterOptions{})
+		c := testkit.StartCluster(t, testkit.ClusterOptions{})
 		term := harness.MasterTerm(t, c.Nodes[c.WaitHealthy(harness.Timeout)])
 		j := startCounterLoad(t, test, c, 8)
 		run(t, c, j)

@@ -35,7 +35,7 @@ func waitLease(t testing.TB, c *testkit.Cluster, want string) *testkit.Node {
 // P2: when read-mode is set to "lease", reads and ROLE need no probe round. Replicas hold no lease,
 // and both RAFT STATUS and the metrics give the reason.
 func TestReadsUseTheLease(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
 	n := waitLease(t, c, "on")
 	r := testkit.MustDial(t, n.Addr())
@@ -87,8 +87,8 @@ func waitLeaseOff(t testing.TB, reason string, node func() (*testkit.Node, error
 // P2: as long as one voter's election timeout differs from the others', leases are disabled but
 // reads still work.
 func TestLeaseIsOffWithMismatchedElectionTimeouts(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags(), NodeArgs: func(i int) []string {
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags(), NodeArgs: func(i int) []string {
 		if i == 2 {
 			return []string{"--election-timeout", "5s"} // this node is never elected
 		}
@@ -97,7 +97,7 @@ func TestLeaseIsOffWithMismatchedElectionTimeouts(t *testing.T) {
 	waitLease(t, c, "off: n3 has an election timeout of 5s")
 	waitLeaseOff(t, "voters", masterNode(c))
 	harness.NewRetryClient(t, c).MustDo(t, "GET", "key")
-	plain := harness.StartCluster(t, testkit.ClusterOptions{})
+	plain := testkit.StartCluster(t, testkit.ClusterOptions{})
 	waitLease(t, plain, `off: read-mode is not set to "lease"`)
 	waitLeaseOff(t, "read-mode", masterNode(plain))
 }

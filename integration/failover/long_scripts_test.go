@@ -28,7 +28,7 @@ const (
 // master first.
 func scriptCluster(t *testing.T, args ...string) (*testkit.Cluster, []*testkit.Node) {
 	t.Helper()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(args, "--replica-mode", "forward")})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: append(args, "--replica-mode", "forward")})
 	at := c.WaitHealthy(harness.Timeout)
 	return c, []*testkit.Node{c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]}
 }
@@ -203,7 +203,7 @@ func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testk
 // P8: if the master is killed during a long script, the next master finishes the script and then
 // serves clients. The killed node replays the script and rejoins.
 func TestFailoverWaitsForALongScript(t *testing.T) {
-	if !harness.Long() {
+	if !testkit.Full() {
 		t.Skip("requires HOLDFAST_FULL=1")
 	}
 	c, nodes := scriptCluster(t, "--script-time-limit", "60000")
@@ -238,7 +238,7 @@ func TestStoppingMasterFinishesALongScript(t *testing.T) {
 // P7: an aborted script is throttled on its next call, however it is invoked, and the rest of its
 // pipeline waits with it. Other clients are not delayed. Aborts are logged and counted.
 func TestAbortedScriptIsThrottled(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	_, nodes := scriptCluster(t, "--script-time-limit", "30", "--election-timeout", harness.StableTimeout.String())
 	master := nodes[0]
 	const endless = "while true do end"
@@ -300,8 +300,8 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 // P5, P7: a throttled script is not executed during CLIENT PAUSE or after its client has
 // disconnected.
 func TestThrottledScriptWaitsForItsClient(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--script-time-limit", "300"}})
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--script-time-limit", "300"}})
 	n := c.Nodes[c.WaitMaster(harness.Timeout)]
 	const text = "while ARGV[1] do end return redis.call('incr', 'n')"
 	admin, client := dialForScripts(t, n), dialForScripts(t, n)

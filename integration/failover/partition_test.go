@@ -14,12 +14,12 @@ import (
 // P8: if the network drops the master's large packets, its heartbeats arrive but its entries do
 // not. Another node then becomes master and accepts the write.
 func TestMasterThatCannotReplicateIsReplaced(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	n := testkit.NewNetwork(t, 3)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Network: n})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Network: n})
 	old := c.WaitHealthy(harness.Timeout)
 	client, moving := testkit.MustDial(t, c.Nodes[old].Addr()), testkit.MustDial(t, c.Nodes[old].Addr())
 	lost := n.Isolate(old)

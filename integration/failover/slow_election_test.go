@@ -18,9 +18,6 @@ import (
 // for which slow returns true. Appends need the fault hook because they sync through io_submit.
 func slowSyncCluster(t *testing.T, delay time.Duration, slow func(i int) bool) *testkit.Cluster {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	wrapper := filepath.Join(t.TempDir(), "slow")
 	harness.WriteExecutable(t, wrapper, fmt.Appendf(nil, "#!/bin/sh\nexec strace -D -f --seccomp-bpf -o /dev/null "+
 		"-e trace=fdatasync -e inject=fdatasync:delay_exit=%d '%s' \"$@\"\n",
@@ -63,7 +60,7 @@ func failoverTime(t *testing.T, c *testkit.Cluster, toKill *testkit.Node) time.D
 // P8: a master is elected even if a sync takes twice the election timeout. The log and RAFT STATUS
 // report the slow disks.
 func TestMasterIsElectedWithVerySlowSyncs(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := slowSyncCluster(t, 500*time.Millisecond, allNodes)
 	old := c.Nodes[c.WaitHealthy(slowDiskTimeout)]
 	t.Logf("failover took %v", failoverTime(t, c, old))
@@ -82,7 +79,7 @@ func TestMasterIsElectedWithVerySlowSyncs(t *testing.T) {
 // P8: a candidate with a fast disk does not keep interrupting the only other voter, whose disk is
 // slow.
 func TestMasterIsElectedWithOneFastDisk(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := slowSyncCluster(t, 500*time.Millisecond, func(i int) bool { return i > 0 })
 	c.WaitHealthy(slowDiskTimeout)
 	c.Nodes[0].Kill9() // the restart discards its disk latency measurements

@@ -11,10 +11,10 @@ import (
 // P2: a master that is replaced while it is suspended serves no stale data after it resumes, even
 // to reads that were already waiting in its sockets.
 func TestSuspendedMasterServesNoStaleReads(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for _, mode := range []string{"quorum", "lease"} {
 		t.Run(mode, func(t *testing.T) {
-			harness.Parallel(t)
+			t.Parallel()
 			c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--read-mode", mode}})
 			if mode == "lease" {
 				waitLease(t, c, "on")

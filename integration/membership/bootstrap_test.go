@@ -20,9 +20,6 @@ import (
 // address. It does not start the nodes.
 func newSeededCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	opts.JoinByReplicaof = true
 	return testkit.NewCluster(t, opts)
 }
@@ -67,7 +64,7 @@ func waitBootstrapped(t testing.TB, c *testkit.Cluster) string {
 // P1: writes acknowledged by a single-node cluster are replicated to two nodes that join later.
 // Nothing is lost if the first node is killed right after the third becomes a voter.
 func TestSingleNodeGrowsToThree(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := newSeededCluster(t, testkit.ClusterOptions{})
 	first := c.Nodes[0]
 	first.Start()
@@ -96,10 +93,10 @@ func TestSingleNodeGrowsToThree(t *testing.T) {
 // P1, P3: three empty nodes with Redis and Sentinel config files form a single cluster, whatever
 // order they start in. No node serves clients until a second one is up.
 func TestNodesStartInAnyOrder(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for _, order := range harness.Pick([][]int{{0, 1, 2}, {2, 1, 0}}, [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}) {
 		t.Run(fmt.Sprint(order), func(t *testing.T) {
-			harness.Parallel(t)
+			t.Parallel()
 			c := newSeededCluster(t, testkit.ClusterOptions{Args: sentinelFlags(t)})
 			for i, at := range order {
 				n := c.Nodes[at]
@@ -124,8 +121,8 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 // configuration. While the other nodes cannot reach it, it waits without serving clients. It then
 // rejoins the existing cluster as a voter.
 func TestWipedFirstMasterDoesNotBootstrapAgain(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	network := testkit.NewNetwork(t, 3)
@@ -162,7 +159,7 @@ func TestWipedFirstMasterDoesNotBootstrapAgain(t *testing.T) {
 // P1, P3: nodes that are killed at random times during bootstrap still form a single cluster and
 // lose no acknowledged write.
 func TestKillsDuringBootstrap(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	const kills, longest = 8, 500 * time.Millisecond
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -196,10 +193,10 @@ func TestKillsDuringBootstrap(t *testing.T) {
 // if the node has data or if the target is a Redis server. It also works on a node that is still
 // waiting to bootstrap.
 func TestReplicaOfJoinsRunningNode(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	args := []string{"--masterauth", "m"}
-	first := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, JoinByReplicaof: true, Args: args}).Nodes[0]
-	second := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, JoinByReplicaof: true, Args: args}).Nodes[0]
+	first := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, JoinByReplicaof: true, Args: args}).Nodes[0]
+	second := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, JoinByReplicaof: true, Args: args}).Nodes[0]
 	redis := testkit.StartRedis(t)
 	follow := func(port int) error {
 		_, err := harness.Query(second, "REPLICAOF", "127.0.0.1", strconv.Itoa(port))

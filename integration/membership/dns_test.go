@@ -58,14 +58,14 @@ func (h hosts) write(n *testkit.Network, names []string) {
 // do so repeatedly and then move all nodes together. Note that Go caches /etc/hosts for five
 // seconds.
 func TestHostNamesResolveToNewAddresses(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	names := []string{"alpha.test", "beta.test", "gamma.test"}
 	n := testkit.NewNetwork(t, len(names))
 	table := mountHosts(t, n, names)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Network: n, Names: names})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Network: n, Names: names})
 	ws := workload.StartWriters(t, c, 4, "moved")
 	for range harness.Pick(1, 3) {
 		i := c.WaitHealthy(harness.Timeout)
@@ -81,7 +81,7 @@ func TestHostNamesResolveToNewAddresses(t *testing.T) {
 	ws.Stop()
 	ws.Verify(t, harness.NewRetryClient(t, c))
 	t.Logf("%d writes acknowledged, none lost", ws.Acknowledged())
-	if !harness.Long() {
+	if !testkit.Full() {
 		return
 	}
 	for i := range c.Nodes {

@@ -39,8 +39,8 @@ func retryOnMaster(t testing.TB, nodes []*testkit.Node, done func(addr string) b
 // P1: while its two peers are down, a wiped node neither bootstraps a cluster nor serves clients.
 // It logs what it is waiting for. When the peers return, it rejoins them and no data is lost.
 func TestWipedNodeAloneDoesNotBootstrap(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "precious", "v")
 	for _, n := range c.Nodes {
 		n.Kill9()
@@ -77,8 +77,8 @@ func TestWipedNodeAloneDoesNotBootstrap(t *testing.T) {
 // node into a single-node cluster that keeps its data. Empty nodes can join the new cluster, but a
 // returning node of the old cluster cannot.
 func TestRecoveryFromLostQuorum(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	testkit.Eventually(t, harness.Timeout, "all nodes have the key", func() error {
 		client, err := testkit.Dial(c.Nodes[c.WaitMaster(harness.Timeout)].Addr(), harness.Timeout)
 		if err != nil {
@@ -132,8 +132,8 @@ func TestRecoveryFromLostQuorum(t *testing.T) {
 
 // A removed member can be added again once its data directory is wiped.
 func TestRemovedMemberCanBeAddedAgain(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	gone := c.Nodes[(c.WaitMaster(harness.Timeout)+1)%3]
 	member := func(want bool) func(addr string) bool {
 		return func(addr string) bool {

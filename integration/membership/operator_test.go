@@ -112,8 +112,8 @@ func (p *pods) checkData(id string) {
 // restart of all pods and the replacement of each pod in turn, even if the operator promotes the
 // wiped pod.
 func TestOperatorBootstrapsACluster(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	p := startPods(t, 3)
@@ -152,8 +152,8 @@ func TestOperatorBootstrapsACluster(t *testing.T) {
 
 // The operator's commands reconnect pods that have all restarted with new IP addresses.
 func TestOperatorReconnectsMovedPods(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	p := startPods(t, 3)
@@ -181,8 +181,8 @@ func TestOperatorReconnectsMovedPods(t *testing.T) {
 // P1, P3: two wiped pods do not form a new cluster while a member of the old one survives,
 // whichever pod the operator promotes.
 func TestOperatorCannotReplaceASurvivor(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	p := startPods(t, 3)

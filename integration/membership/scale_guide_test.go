@@ -14,8 +14,8 @@ import (
 
 // P1: a cluster grows from three nodes to five and shrinks back, even if the master is removed.
 func TestScaleGuideGrowsAndShrinks(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	l := newLayout(t, 5)
@@ -38,8 +38,8 @@ func TestScaleGuideGrowsAndShrinks(t *testing.T) {
 
 // P1: five nodes survive two failures, and a third once the failed nodes have been removed.
 func TestScaleGuideFiveNodes(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	l := newLayout(t, 5)
@@ -58,8 +58,8 @@ func TestScaleGuideFiveNodes(t *testing.T) {
 
 // P1: a new node replaces the master, and the other nodes restart with their old peer list.
 func TestScaleGuideReplacesANode(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	l := newLayout(t, 4)
@@ -78,8 +78,8 @@ func TestScaleGuideReplacesANode(t *testing.T) {
 // A learner serves reads, but it is hidden from Sentinel clients, cannot become master and does not
 // count toward the quorum.
 func TestScaleGuideReadReplica(t *testing.T) {
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	l := newLayout(t, 4)
@@ -130,8 +130,8 @@ func TestScaleGuideThreeSitesOfFiveNodes(t *testing.T) {
 // master, even if it is the only node that can win the election.
 func testThreeSites(t *testing.T, peersSection, size string) {
 	t.Helper()
-	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
 		return
 	}
 	const section = "Three sites with a tie-breaker"

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/internal/testkit/harness"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // faultStep is a step of a cutover or a rollback, identified by a sequence for commandGate.hold.
@@ -40,7 +40,7 @@ func forEachFault(t *testing.T, steps []faultStep, test func(t *testing.T, seque
 	t.Helper()
 	for _, step := range steps {
 		for _, victim := range []string{"Holdfast", "Redis"} {
-			if step.short || harness.Long() {
+			if step.short || testkit.Full() {
 				t.Run(step.name+"/"+victim, func(t *testing.T) {
 					t.Parallel()
 					test(t, step.sequence, victim == "Redis")
@@ -248,7 +248,7 @@ func TestFinishForgetsLostRedis(t *testing.T) {
 
 // P8: Redis rejects writes during the final scan, so a cutover is abandoned if that scan stalls.
 func TestStalledFinalScanIsAbandoned(t *testing.T) {
-	if !harness.Long() {
+	if !testkit.Full() {
 		t.Skip("requires HOLDFAST_FULL=1")
 	}
 	gate := &commandGate{t: t}

@@ -45,10 +45,7 @@ var maxCutoverOutage = harness.Pick(30*time.Second, 5*time.Second)
 // in the cluster. Finally, after an accidental FLUSHALL, "holdfast restore" recovers the data from
 // one second earlier.
 func TestApplicationsSurviveCutover(t *testing.T) {
-	harness.Parallel(t)
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	t.Parallel()
 	times := migrationRounds
 	for _, l := range clientlib.Build(t, migratingClients[:harness.Pick(1, len(migratingClients))]) {
 		l.Interval = 20 * time.Millisecond
@@ -56,7 +53,7 @@ func TestApplicationsSurviveCutover(t *testing.T) {
 			t.Run(fmt.Sprint(l.Name, "/", i), func(t *testing.T) { migrate(t, l, noFault) })
 		}
 		times = 1
-		if harness.Long() {
+		if testkit.Full() {
 			t.Run(fmt.Sprint(l.Name, "/", duringImport), func(t *testing.T) { migrate(t, l, duringImport) })
 			t.Run(fmt.Sprint(l.Name, "/", duringCutover), func(t *testing.T) { migrate(t, l, duringCutover) })
 		}

@@ -34,7 +34,7 @@ func TestDumpRestoreRoundTrip(t *testing.T) {
 		redis.MustDo(t, append([]string{"SADD", "set:" + id}, elements...)...)
 		redis.MustDo(t, append([]string{"ZADD", "zset:" + id}, scores...)...)
 	}
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	m := testkit.MustDial(t, c.Nodes[at].Addr())
 	redis.MustDo(t, "SAVE")

@@ -48,9 +48,9 @@ func randomCommands(d dice.Dice, n int) [][]string {
 // including expire times to the millisecond. The append-only file consists of a base file and the
 // commands that followed it.
 func TestRedisFilesAreImported(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	d := dice.New(*differential.Seed)
 	p := differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, testkit.StartRedis(t, "--appendonly", "yes", "--enable-debug-command", "yes").Addr())}
 	dir := redisDir(t, p.Redis)
@@ -96,7 +96,7 @@ func TestRedisFilesAreImported(t *testing.T) {
 func TestFileImportSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	const keys, long, length = 20_000, 20, 12_000
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	var file []byte
 	for i := range keys {
 		file = resp.AppendRequest(file, "SET", "session:"+strconv.Itoa(i), strings.Repeat("v", 300))
@@ -144,9 +144,9 @@ func TestFileImportSurvivesFailover(t *testing.T) {
 // P1: no data is lost if "holdfast import" is killed at any point. The next invocation resumes or
 // finishes the import.
 func TestImportCommandsMayBeKilled(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	const keys = 20_000
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	redis := testkit.StartRedis(t, "--enable-debug-command", "yes")
 	old, server := testkit.MustDial(t, redis.Addr()), c.Nodes[0].Addr()
 	command := func(args ...string) *exec.Cmd {

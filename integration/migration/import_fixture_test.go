@@ -99,9 +99,6 @@ func startImportTarget(t *testing.T, size int, flags ...string) *importTarget {
 
 func startImportTargetWith(t *testing.T, opts testkit.ClusterOptions) *importTarget {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	h := &importTarget{testkit.NewCluster(t, opts), t}
 	h.startNodes()
 	return h
@@ -257,9 +254,6 @@ const (
 // first server is reached through it. Directives are added to each server's configuration.
 func startRedisSource(t *testing.T, size int, gate *commandGate, directives ...string) *redisSource {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	s := &redisSource{&deployment.System{Name: "Redis", IsRedis: true}, t}
 	first := testkit.Ports(t)
 	for i := range size {

@@ -90,7 +90,7 @@ var importedReads = []string{
 func TestLiveImportAndCutover(t *testing.T) {
 	t.Parallel()
 	old := testkit.StartRedis(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	app := testkit.MustDial(t, old.Addr())
 	do := func(line string) { app.MustDo(t, strings.Fields(line)...) }
 	for i := range 200 {
@@ -186,7 +186,7 @@ func TestLiveImportAndCutover(t *testing.T) {
 func TestImportIsRejectedOrAborted(t *testing.T) {
 	t.Parallel()
 	old := testkit.StartRedis(t, "--repl-diskless-sync", "no")
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	app, holdfast, node := testkit.MustDial(t, old.Addr()), harness.DialMaster(t, c), c.Nodes[0]
 	app.MustDo(t, "SET", "k", "v")
 	app.MustDo(t, "XGROUP", "CREATE", "queue", strings.Repeat("g", 513), "0", "MKSTREAM")
@@ -227,7 +227,7 @@ func TestImportIsRejectedOrAborted(t *testing.T) {
 // P1: if the cluster's master dies during the cutover's final scan, Redis accepts writes again, and
 // the next cutover includes all of those writes.
 func TestFinalScanSurvivesFailover(t *testing.T) {
-	if !harness.Long() {
+	if !testkit.Full() {
 		t.Skip("requires HOLDFAST_FULL=1")
 	}
 	gate := &commandGate{t: t}

@@ -49,7 +49,7 @@ func migrationCommands(t testing.TB) (check, start []string) {
 // with Debian's redis-server and redis-sentinel packages. The node runs as a daemon and uses
 // Redis's directories. CONFIG REWRITE preserves the comments in the files.
 func TestPackagedFilesStartANode(t *testing.T) {
-	if !harness.Sandbox(t) {
+	if !testkit.Sandbox(t) {
 		return
 	}
 	const redis, sentinel, pidfile = "/etc/redis/redis.conf", "/etc/redis/sentinel.conf", "/run/redis/redis-server.pid"
@@ -116,7 +116,7 @@ func TestPackagedFilesStartANode(t *testing.T) {
 // as Redis.
 func TestConfigAcceptsWhatRedisAccepts(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	ours, theirs := harness.DialMaster(t, c), testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	own, reference := ours.MustDo(t, "CONFIG", "GET", "*").Map(), theirs.MustDo(t, "CONFIG", "GET", "*").Map()
 	if len(reference) < 150 {

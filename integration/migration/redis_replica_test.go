@@ -78,10 +78,10 @@ func (w *redisReplica) write(t *testing.T, d dice.Dice, n int) {
 // of the cluster's data and expire times, even if the master or that node is killed. Once promoted,
 // the Redis server accepts writes.
 func TestRedisReplicatesFromCluster(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	d := dice.New(*differential.Seed)
-	w := redisReplica{c: harness.StartCluster(t, testkit.ClusterOptions{}), redis: testkit.StartRedis(t)}
+	w := redisReplica{c: testkit.StartCluster(t, testkit.ClusterOptions{}), redis: testkit.StartRedis(t)}
 	app := harness.DialMaster(t, w.c)
 	app.MustDo(t, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='answer', callback=function() return 42 end, flags={'no-writes'}}")
 	w.write(t, d, differential.CommandsPerRound)

@@ -29,7 +29,7 @@ func TestStartFromRedisDeployment(t *testing.T) {
 // Redis. Redis's data files are left untouched. The test is slow because it has to wait until
 // Sentinel is ready for a failover, so it requires HOLDFAST_FULL=1.
 func TestStartFromUsedRedisDeployment(t *testing.T) {
-	if !harness.Long() {
+	if !testkit.Full() {
 		t.Skip("requires HOLDFAST_FULL=1")
 	}
 	if !sandboxWithApplication(t) {
@@ -64,14 +64,14 @@ func TestStartFromUsedRedisDeployment(t *testing.T) {
 	}
 }
 
-// sandboxWithApplication is like harness.Sandbox but first installs the Express application's
+// sandboxWithApplication is like testkit.Sandbox but first installs the Express application's
 // packages, because the sandbox has no internet access.
 func sandboxWithApplication(t *testing.T) bool {
 	t.Helper()
 	if !testing.Short() {
 		testkit.InstallNode(t, harness.RepoPath("integration/clients/node"))
 	}
-	return harness.Sandbox(t)
+	return testkit.Sandbox(t)
 }
 
 // checkSessionsSurvive kills and restarts the master while the application is serving users.

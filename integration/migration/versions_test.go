@@ -92,7 +92,7 @@ func TestImportFromEveryVersion(t *testing.T) {
 	const user, password = "replicas", "secret of the replicas"
 	for _, old := range sourceServers(t) {
 		t.Run(old.name, func(t *testing.T) {
-			c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--masteruser", user, "--masterauth", password}})
+			c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--masteruser", user, "--masterauth", password}})
 			options := []string{"--appendonly", "yes"}
 			if old.major >= 7 {
 				options = append(options, "--enable-debug-command", "yes")

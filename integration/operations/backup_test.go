@@ -41,9 +41,9 @@ func exportStrings(t testing.TB, target string, at time.Time) map[string]string 
 // Backups continue without a gap after the master is killed and after a handover. Point-in-time
 // exports match a model of the data.
 func TestBackupsContinueAfterFailover(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	rng, target := rand.New(rand.NewPCG(16, 47)), testkit.MemoryDir(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", target}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", target}})
 	at := c.WaitHealthy(harness.Timeout)
 	keys := map[string]string{}
 	type point struct {

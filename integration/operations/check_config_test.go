@@ -76,9 +76,6 @@ var startupCases = map[string]startupCase{
 // warnings as the node but does not create the data directory.
 func TestCheckConfigAgreesWithStartup(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	port := testkit.Ports(t)
 	for name, tc := range startupCases {
 		t.Run(name, func(t *testing.T) { tc.run(t, port) })

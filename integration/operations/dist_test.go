@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // checkoutScript copies the tracked files from $1 to $2 and commits them. The host name, umask,
@@ -44,7 +43,7 @@ func buildTwice(t *testing.T, script string) (dist string) {
 // package managers accept. A small file replaces the cross-compiled binary to keep the test fast.
 func TestPackagingIsReproducible(t *testing.T) {
 	t.Parallel()
-	if !harness.Sandbox(t) {
+	if !testkit.Sandbox(t) {
 		return
 	}
 	const version = "1.2.4-0.20260102030405-0123456789ab"
@@ -72,10 +71,10 @@ func TestPackagingIsReproducible(t *testing.T) {
 // "make dist" produces identical artifacts, and their version is that of the commit. The two
 // platforms cover both operating systems and both architectures.
 func TestDistIsReproducible(t *testing.T) {
-	if !harness.Long() {
+	if !testkit.Full() {
 		t.Skip("compiles for two platforms; set HOLDFAST_FULL=1")
 	}
-	if !harness.Sandbox(t) {
+	if !testkit.Sandbox(t) {
 		return
 	}
 	dist := buildTwice(t, "make dist VERSION= PLATFORMS='linux/amd64 darwin/arm64'")

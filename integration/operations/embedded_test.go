@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast/holdfast"
 	"github.com/holdfast/holdfast/internal/sys/slab"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // mappedKB returns the size of the process's mappings that hold slabs or files in dir. Slab
@@ -40,7 +39,7 @@ func mappedKB(t *testing.T, dir string) (total int) {
 // The test does not run in parallel, because it inspects the whole process.
 func TestClosedNodesLeakNoMappings(t *testing.T) {
 	nodes := 4
-	if harness.Long() {
+	if testkit.Full() {
 		nodes = 1000
 	}
 	dir := testkit.MemoryDir(t)

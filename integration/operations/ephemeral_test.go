@@ -15,9 +15,6 @@ import (
 // and reports that it persists nothing.
 func TestEphemeralNodeUsesNoFiles(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	binary, port, dir := testkit.Binary(t), testkit.Ports(t), testkit.MemoryDir(t)
 	data, addr := filepath.Join(dir, "existing"), testkit.Loopback(port)
 	// run starts a node under strace, calls use, and shuts the node down.

@@ -31,9 +31,6 @@ const (
 // crashKey.
 func startCrashing(t *testing.T, opts testkit.ClusterOptions, crashing ...int) *testkit.Cluster {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	opts.Tags = []string{"faults"}
 	c := testkit.NewCluster(t, opts)
 	for i, n := range c.Nodes {

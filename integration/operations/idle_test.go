@@ -29,7 +29,7 @@ func cpuLimit(isMaster bool) float64 {
 // to pass only one.
 func TestIdleClusterResourceUsage(t *testing.T) {
 	const span = 4 * time.Second
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	cheap := make([]bool, len(c.Nodes))
 	for turn := range 15 {
 		master := c.WaitMaster(harness.Timeout)

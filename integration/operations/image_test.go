@@ -103,7 +103,7 @@ func TestImagesServe(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("requires root to create files owned by other users")
 	}
-	if !harness.Sandbox(t) {
+	if !testkit.Sandbox(t) {
 		return
 	}
 	m := newImages(t)

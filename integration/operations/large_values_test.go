@@ -15,8 +15,8 @@ import (
 // Short runs use one node, because on a busy machine replicating such a large entry is slow enough
 // to trigger an election.
 func TestLargeValues(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3)})
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3)})
 	m := harness.NewRetryClient(t, c)
 	large := workload.Blob(1, 31*harness.MiB)
 	m.MustDo(t, "SET", "large", large)

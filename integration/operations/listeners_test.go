@@ -25,7 +25,7 @@ func TestClusterOnIPv6(t *testing.T) {
 	if !hasIPv6(t) {
 		t.Skip("this machine has no ::1")
 	}
-	c := harness.StartCluster(t, testkit.ClusterOptions{Host: "::1"})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Host: "::1"})
 	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: testkit.MasterName, SentinelAddrs: c.Sentinels()})
 	t.Cleanup(func() { _ = client.Close() })
 	if err := client.Set(t.Context(), "k", "v", 0).Err(); err != nil {
@@ -102,9 +102,6 @@ func checkHTTPOK(t testing.TB, url string) {
 // its socket on shutdown.
 func TestUnixSocket(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	path := filepath.Join(t.TempDir(), "s")
 	args := []string{"--port", "0", "--unixsocket", path, "--unixsocketperm", "700"}
 	c := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, Args: args})

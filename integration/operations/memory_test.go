@@ -34,7 +34,7 @@ const initialSessions = 1000
 
 func startFullNode(t *testing.T, opts testkit.ClusterOptions) *fullNode {
 	t.Helper()
-	c := harness.StartCluster(t, opts)
+	c := testkit.StartCluster(t, opts)
 	n := &fullNode{Node: c.Nodes[0], master: harness.DialMaster(t, c)}
 	var sessions [][]string
 	for i := range initialSessions {
@@ -139,10 +139,7 @@ func TestFullNodeStaysWithinMemoryLimit(t *testing.T) {
 // A node detects its cgroup's memory limit and stays within it, so the kernel does not kill it. The
 // cgroup also counts dirty pages of the files that the node writes.
 func TestFullNodeIsNotOOMKilled(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	harness.Parallel(t)
+	t.Parallel()
 	const (
 		limit     = 128 << 20
 		maxMemory = 16 << 20
@@ -180,7 +177,7 @@ func TestFullNodeIsNotOOMKilled(t *testing.T) {
 func TestEvictionContinuesAfterFailover(t *testing.T) {
 	t.Parallel()
 	const maxMemory = 4 << 20
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	c.WaitHealthy(harness.Timeout)
 	harness.DialMaster(t, c).MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(maxMemory), "maxmemory-policy", "allkeys-lru")
 	value := strings.Repeat("v", 1000)

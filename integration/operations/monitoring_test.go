@@ -123,7 +123,7 @@ func (m monitor) alert(t testing.TB, name, peer string) error {
 // result, every metric used by a rule exists, and a dead master raises an alert.
 func TestPrometheusScrapesCluster(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{
 		"--backup-to", t.TempDir(), "--session-policy", "web PREFIX sess: OWNER @json/user TOMBSTONE 60",
 	}})
 	m := startPrometheus(t, c)

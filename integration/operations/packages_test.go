@@ -17,7 +17,7 @@ import (
 // leaves the data in place.
 func TestDebianPackageServes(t *testing.T) {
 	t.Parallel()
-	if !harness.Sandbox(t) {
+	if !testkit.Sandbox(t) {
 		return
 	}
 	dir := t.TempDir()

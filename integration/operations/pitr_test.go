@@ -43,7 +43,7 @@ func listSessions(t testing.TB, c *testkit.Client) (list []string) {
 // nodes keep serving. Logins and logouts since the FLUSHALL take precedence over the restored data.
 func TestRestoreAfterFlushAll(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	client := testkit.MustDial(t, c.Nodes[at].Addr())
 	expireAt := time.Now().Add(time.Hour).UnixMilli()
@@ -199,7 +199,7 @@ func TestPointInTimeExportsMatchModel(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	node := harness.StartCluster(t, testkit.ClusterOptions{Size: 1}).Nodes[0]
+	node := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1}).Nodes[0]
 	run := recordRun(t, node, rng, harness.Pick(1000, 60_000))
 	if code := node.Term(harness.Timeout); code != 0 {
 		t.Fatalf("node exited with code %d", code)

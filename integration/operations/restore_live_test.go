@@ -22,7 +22,7 @@ type liveRestore struct {
 // newLiveRestore runs the commands as the user "app" and then takes the target time and a backup.
 func newLiveRestore(t *testing.T, commands string) *liveRestore {
 	t.Helper()
-	addr := harness.MasterAddr(harness.StartCluster(t, testkit.ClusterOptions{Size: 1}))
+	addr := harness.MasterAddr(testkit.StartCluster(t, testkit.ClusterOptions{Size: 1}))
 	r := &liveRestore{t: t, addr: addr, admin: testkit.MustDial(t, addr), app: testkit.MustDial(t, addr), backups: testkit.MemoryDir(t)}
 	r.admin.MustDo(t, "ACL", "SETUSER", "app", "on", ">p", "~*", "+@all")
 	r.do(r.app, "AUTH app p; "+commands)
@@ -128,7 +128,7 @@ func TestRestoreFailsIfIncomplete(t *testing.T) {
 	r.restore("--undo FLUSHALL", true, "Restored 3 keys", "Withheld 0 keys")
 	r.expect("DBSIZE", "2", "SELECT 1", "OK", "GET c", "3")
 
-	r.addr = harness.MasterAddr(harness.StartCluster(t, testkit.ClusterOptions{Size: 1}))
+	r.addr = harness.MasterAddr(testkit.StartCluster(t, testkit.ClusterOptions{Size: 1}))
 	r.admin = testkit.MustDial(t, r.addr)
 	r.do(r.admin, "SET a new")
 	r.restore("--at latest", false, "--allow-gap", "the source belongs to cluster")

@@ -16,9 +16,6 @@ import (
 // calls. It logs the missing feature once.
 func TestDeniedSystemCalls(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	errnos := []syscall.Errno{unix.EPERM, unix.ENOSYS} // short runs alternate between these
 	for i, call := range []struct {
 		name string

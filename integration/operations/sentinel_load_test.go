@@ -69,7 +69,7 @@ func queryAtRate(t testing.TB, addr string, count int) []time.Duration {
 	if len(failures) > 0 {
 		t.Errorf("%d of %d queries failed, the first with: %v", len(failures), count, failures[0])
 	}
-	if harness.Long() && took > time.Duration(count)*time.Millisecond*11/10 {
+	if testkit.Full() && took > time.Duration(count)*time.Millisecond*11/10 {
 		t.Errorf("sending %d queries took %v: this machine is too slow for the test", count, took)
 	}
 	return times
@@ -96,7 +96,7 @@ func usageOf(t testing.TB, n *testkit.Node) (u usage) {
 // disconnect. All receive a reply, and no resources leak. In full test runs, the p99 must be below
 // 10 ms.
 func TestSentinelPortServesShortConnections(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	for role, n := range map[string]*testkit.Node{"master": c.Nodes[at], "replica": c.Nodes[(at+1)%3]} {
@@ -105,7 +105,7 @@ func TestSentinelPortServesShortConnections(t *testing.T) {
 		times := queryAtRate(t, n.SentinelAddr(), harness.Pick(1500, 10_000))
 		p99 := harness.Quantile(times, 0.99)
 		t.Logf("%s: %d replies, median %v, p99 %v, max %v", role, len(times), harness.Quantile(times, 0.5), p99, harness.Quantile(times, 1))
-		if limit := 10 * time.Millisecond; harness.Long() && p99 > limit {
+		if limit := 10 * time.Millisecond; testkit.Full() && p99 > limit {
 			t.Errorf("%s: p99 is %v, want at most %v", role, p99, limit)
 		}
 		testkit.Eventually(t, 20*time.Second, "resources are released", func() error {
@@ -121,7 +121,7 @@ func TestSentinelPortServesShortConnections(t *testing.T) {
 // subscribers never read. In full test runs, that must happen within 350 ms after the port first
 // reports the new master. The limit includes a deliberate 100 ms delay.
 func TestManySubscribersAreNotifiedInTime(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	const subscribers, stalled = 5000, 50
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
@@ -163,7 +163,7 @@ func TestManySubscribersAreNotifiedInTime(t *testing.T) {
 	if len(late) != subscribers {
 		t.Errorf("%d subscribers were not notified", subscribers-len(late))
 	}
-	if limit := 350 * time.Millisecond; harness.Long() && harness.Quantile(late, 1) > limit {
+	if limit := 350 * time.Millisecond; testkit.Full() && harness.Quantile(late, 1) > limit {
 		t.Errorf("last subscriber was notified after %v, want at most %v", harness.Quantile(late, 1), limit)
 	}
 }

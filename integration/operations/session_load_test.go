@@ -17,8 +17,8 @@ import (
 // Short runs use a fifth of the load. Latency depends on the machine's disk, so it is only logged;
 // "go run ./integration/bench sessions" checks it.
 func TestSessionLoadLosesNothing(t *testing.T) {
-	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	t.Parallel()
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	report, err := sessions.Run(t.Context(), c, sessions.Options{
 		Sessions: harness.Pick(10_000, 50_000), Connections: harness.Pick(40, 200), Rate: harness.Pick(1000, 5000),
 		Duration: harness.Pick(10*time.Second, time.Minute), TTL: 30 * time.Minute,

@@ -19,10 +19,10 @@ func passportValue(user int) string { return fmt.Sprintf(`{"passport":{"user":%d
 // A policy that is added to a large database finishes indexing across a failover, while clients
 // keep writing. Until then, a revocation is rejected rather than incomplete.
 func TestIndexingContinuesAfterFailover(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	const batch = 1000
 	keys := harness.Pick(30_000, 1_000_000)
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	client := harness.NewRetryClient(t, c)
 	for user := range keys / batch {
 		mset := []string{"MSET"}
@@ -63,7 +63,7 @@ func TestIndexingContinuesAfterFailover(t *testing.T) {
 // were revoked after the mistake, and reports those that a tombstone blocks.
 func TestRestoreUnderSessionPolicy(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	master := c.Nodes[c.WaitHealthy(harness.Timeout)]
 	client := testkit.MustDial(t, master.Addr())
 	client.MustDo(t, webPolicy...)

@@ -18,7 +18,7 @@ import (
 func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 	const limit = 400 << 20
 	// The longer election timeout prevents spurious elections on a busy machine.
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--memory-limit", fmt.Sprint(limit), "--election-timeout", "1s"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--memory-limit", fmt.Sprint(limit), "--election-timeout", "1s"}})
 	at := c.WaitHealthy(harness.Timeout)
 	leader, follower := c.Nodes[at], c.Nodes[(at+1)%3]
 	writer, value := testkit.MustDial(t, leader.Addr()), strings.Repeat("v", 256<<10)

@@ -73,7 +73,7 @@ func (p statusPage) waitText(selector string, parts ...string) {
 func TestStatusPageFollowsFailures(t *testing.T) {
 	t.Parallel()
 	const name = "<i>sessions</i>" // must not be parsed as HTML
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{
 		"--master-name", name + "," + testkit.MasterName, "--maxmemory", "64mb",
 		"--election-timeout", "1s", // the browser's startup must not cause a failover
 		"--session-policy", "web PREFIX sess: OWNER @json/user TOMBSTONE 60",

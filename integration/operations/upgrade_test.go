@@ -59,11 +59,8 @@ func checkLevelOneRules(t testing.TB, n *testkit.Node) {
 // tag simulates the newer release.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	earlier, now := testkit.Binary(t), testkit.Binary(t, "level2")
-	c := harness.StartCluster(t, testkit.ClusterOptions{Path: earlier, Args: []string{"--replica-mode", "forward"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Path: earlier, Args: []string{"--replica-mode", "forward"}})
 	ws := workload.StartWriters(t, c, 4, "upgrade")
 	lead := c.WaitHealthy(harness.Timeout)
 	order := []int{(lead + 1) % 3, (lead + 2) % 3, lead}

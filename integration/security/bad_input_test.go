@@ -202,7 +202,7 @@ func TestUnusualRequestsAreServed(t *testing.T) {
 // P7: other clients are unaffected by thousands of idle connections, and by clients that never
 // read, send a partial command or disconnect in the middle of one.
 func TestSlowAndIdleClientsAreIsolated(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	p := startProbe(t)
 	defer p.checkUnharmed(t)
 	c := p.cluster
@@ -247,9 +247,6 @@ func TestSlowAndIdleClientsAreIsolated(t *testing.T) {
 // the connection.
 func TestUnauthenticatedClientsAreRejected(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	const password = "very-secret-word"
 	c := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--requirepass", password}})
 	n := c.Nodes[0]
@@ -405,7 +402,7 @@ func copyDir(t testing.TB, from string) string {
 // P7: clients in excess of maxclients receive an error.
 func TestMaxClientsIsEnforced(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--maxclients", "50"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--maxclients", "50"}})
 	addr := c.Nodes[0].Addr()
 	rejected := 0
 	for range 80 {

@@ -17,7 +17,7 @@ import (
 // sends a transaction that scans the database 300 times, and a pipeline of short commands that
 // create long strings. A restarted node does not have to repeat this work.
 func TestExpensiveCommandsDoNotStallClients(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	p := startProbe(t)
 	defer p.checkUnharmed(t)
 	c := p.cluster
@@ -52,7 +52,7 @@ func TestExpensiveCommandsDoNotStallClients(t *testing.T) {
 		t.Fatalf("SETRANGE: %.200v", err)
 	}
 	// Without the work limit, other clients would be delayed by 15 s.
-	if worst := time.Duration(p.worst.Load()); harness.Long() && worst > 500*time.Millisecond {
+	if worst := time.Duration(p.worst.Load()); testkit.Full() && worst > 500*time.Millisecond {
 		t.Errorf("probe was delayed by %v", worst)
 	}
 	if now := c.WaitHealthy(harness.Timeout); now != at {

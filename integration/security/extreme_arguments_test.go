@@ -95,11 +95,8 @@ func neverRead(t *testing.T, addr string, connections int, commands ...[]string)
 // expensive requests do not crash any node, either on arrival or when they are replayed after a
 // restart.
 func TestNoRequestKillsANode(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	harness.Parallel(t)
-	h := &target{Cluster: harness.StartCluster(t, testkit.ClusterOptions{
+	t.Parallel()
+	h := &target{Cluster: testkit.StartCluster(t, testkit.ClusterOptions{
 		Size: harness.Pick(1, 3), Path: limitedBinary(t), Args: []string{"--memory-limit", "400mb", "--election-timeout", "2s"},
 	})}
 	h.connect(t)

@@ -15,9 +15,6 @@ import (
 // P7: an application works with least-privilege users on both ports. Each user is unknown on the
 // other port, and the default user is disabled.
 func TestLeastPrivilegeUsers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	c := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{
 		"--user", "default off",
 		"--user", "shop on >data ~session* +hello +auth +client +ping +select +get +set +del +exists",
@@ -60,7 +57,7 @@ func TestLeastPrivilegeUsers(t *testing.T) {
 // their events, but cannot access any other keys or channels.
 func TestSpringSessionWithDocumentedUser(t *testing.T) {
 	rules := harness.Between(t, harness.ReadRepoFile(t, "docs/reference/users.md"), "\nuser web ", "\n")
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--user", "web " + rules, "--notify-keyspace-events", "Egx"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--user", "web " + rules, "--notify-keyspace-events", "Egx"}})
 	c.WaitHealthy(harness.Timeout)
 	login := func() *testkit.Client {
 		web := testkit.MustDial(t, c.Nodes[0].Addr())

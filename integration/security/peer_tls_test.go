@@ -38,7 +38,7 @@ func tlsFlags(t testing.TB, hosts ...string) (flags []string) {
 func TestImpostorsCannotReplicateOrVote(t *testing.T) {
 	t.Parallel()
 	const host = "127.0.0.1"
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(tlsFlags(t, host), "--tls-replication", "yes")})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: append(tlsFlags(t, host), "--tls-replication", "yes")})
 	distrusted := []string{"TLS handshake with peer failed", "connection=inbound"}
 	for name, s := range map[string]impostor{
 		"another secret":              {[]string{"--cluster-secret", "guessed"}, true, []string{"rejected peer connection", "secrets differ"}},

@@ -73,7 +73,7 @@ func (p *scanner) search(location string, text []byte) {
 // network and on disk when TLS and encryption are off.
 func TestSecretsDoNotLeak(t *testing.T) {
 	t.Parallel()
-	if !harness.Sandbox(t) {
+	if !testkit.Sandbox(t) {
 		return
 	}
 	network := testkit.NewNetwork(t, 3)
@@ -120,7 +120,7 @@ func findSecrets(t *testing.T, network *testkit.Network, protected bool) map[str
 	}
 	at := &scanner{secrets: names, found: map[string][]string{}}
 	capture := network.Capture()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Network: network, Args: args})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Network: network, Args: args})
 	m := c.WaitHealthy(harness.Timeout)
 	useSecrets(t, c, m, &p)
 	for _, n := range c.Nodes {

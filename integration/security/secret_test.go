@@ -30,7 +30,7 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 	for i := range 3 {
 		edit(i, "first-password")
 	}
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--cluster-secret", ""}, NodeArgs: func(i int) []string { return []string{file(i)} }})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--cluster-secret", ""}, NodeArgs: func(i int) []string { return []string{file(i)} }})
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "k", "v")
 	at := c.WaitHealthy(harness.Timeout)
 	for _, i := range []int{(at + 1) % 3, (at + 2) % 3, at} {
@@ -99,7 +99,7 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 // replica. No write is lost, no command fails and the master does not change.
 func TestSecretRotationUnderLoad(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	at := c.WaitHealthy(harness.Timeout)
 	master := c.Nodes[at]
 	groups := []*workload.Writers{

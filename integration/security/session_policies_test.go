@@ -14,7 +14,7 @@ import (
 func TestSessionCommandsKeepSecrets(t *testing.T) {
 	t.Parallel()
 	const token, owner = "bearer-token", "alice@example.com"
-	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--shown-arguments", "all"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--shown-arguments", "all"}})
 	admin, monitor := harness.DialMaster(t, c), harness.DialMaster(t, c)
 	admin.MustDo(t, strings.Fields("SESSION POLICY SET web PREFIX sess: OWNER @json TOMBSTONE 60")...)
 	admin.MustDo(t, "SET", "sess:"+token, `"`+owner+`"`)

@@ -52,7 +52,7 @@ func (i *persistentClient) run(ctx context.Context) {
 // if the command comes from a connection that was already authenticated or is forwarded by another
 // node.
 func TestRevokedPermissionAppliesImmediately(t *testing.T) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	c.WaitHealthy(harness.Timeout)
 	admin := harness.NewRetryClient(t, c)
 	admin.MustDo(t, "ACL", "SETUSER", "app", "on", ">secret", "~s:*", "+@all")
@@ -95,7 +95,7 @@ func TestRevokedPermissionAppliesImmediately(t *testing.T) {
 // snapshots and restarts, and reach nodes that join later.
 func TestUsersSurviveFailoverAndRestart(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	c.WaitHealthy(harness.Timeout)
 	admin := harness.NewRetryClient(t, c)
 	admin.MustDo(t, "ACL", "SETUSER", "app", "on", ">secret", "~s:*", "+get", "+client")

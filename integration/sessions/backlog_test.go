@@ -24,15 +24,12 @@ type backlogServer struct {
 // runs use three nodes, and also run test against Redis to validate the test itself.
 func onBacklogServers(t *testing.T, test func(t *testing.T, s backlogServer)) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	t.Parallel()
 	t.Run("holdfast", func(t *testing.T) {
 		c := harness.StartStableCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3)})
 		test(t, backlogServer{c.Nodes[c.WaitMaster(clusterTimeout)].Addr(), c.Sentinels()})
 	})
-	if !harness.Long() {
+	if !testkit.Full() {
 		return
 	}
 	t.Run("redis", func(t *testing.T) {

@@ -33,9 +33,6 @@ func TestMain(m *testing.M) { os.Exit(testkit.Main(m)) }
 // the test with -short.
 func selectLibraries(t *testing.T, libraries []sessions.Library) []sessions.Library {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	pattern := regexp.MustCompile(*libraryFilter)
 	full := os.Getenv("HOLDFAST_FULL") != "" || *libraryFilter != ""
 	return slices.DeleteFunc(slices.Clone(libraries), func(l sessions.Library) bool {

@@ -282,7 +282,7 @@ func (f *policyFixture) busySessionEndsAtMaxAge(t *testing.T) {
 		}
 	}
 	use()
-	if harness.Long() {
+	if testkit.Full() {
 		f.failOver(t, use)
 		for _, n := range f.Nodes {
 			n.Kill9()

@@ -40,13 +40,10 @@ func restartAll(clean bool, sites ...*site) {
 // operator sets up a standby, promotes it and fails back, with a restart of all nodes after each
 // step. No acknowledged write is lost or doubled.
 func TestPromotionAndFailbackUnderLoad(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	ioredis := clientlib.Build(t, []clientlib.Library{
 		{Name: "ioredis", Dir: "node", Args: []string{"ioredis-book.js"}, Interval: 5 * time.Millisecond},
 	})[0]
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startProtectedSite(t), startProtectedSite(t)
 	app := clientlib.StartClient(t, ioredis, "writes", slices.Concat(a.Sentinels(), b.Sentinels()), deployment.DefaultCredentials)
 	waitProgress := func(when string) {

@@ -29,7 +29,7 @@ func (s *site) expectNoMaster(readyz int) {
 // P1, P3: a fenced cluster does not serve a session that was revoked on the new primary, even on an
 // existing connection. Neither a fenced cluster nor a standby presents itself as a master.
 func TestFencedClusterServesNoRevokedSessions(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startPair(t)
 	app := testkit.MustDial(t, a.Nodes[0].Addr())
 	app.MustDo(t, "GET", "session")
@@ -54,7 +54,7 @@ func TestFencedClusterServesNoRevokedSessions(t *testing.T) {
 
 // P1: a stopped standby is fenced, and continues from its position when it is started again.
 func TestStoppedStandbyIsFencedAndResumes(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startPair(t)
 	a.fill()
 	b.waitCurrent()
@@ -77,7 +77,7 @@ func TestStoppedStandbyIsFencedAndResumes(t *testing.T) {
 // P1: an operator's fence lasts until it is lifted, and cannot be lifted once the standby has taken
 // over.
 func TestOperatorFenceIsLiftedOnlyBeforePromotion(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startPair(t)
 	a.operate("standby fence")
 	b.waitCurrent()
@@ -96,7 +96,7 @@ func TestOperatorFenceIsLiftedOnlyBeforePromotion(t *testing.T) {
 
 // P1: a cluster has at most one peer.
 func TestThirdClusterIsRefused(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startPair(t)
 	c := startSite(t, 1)
 	for range 2 { // the second cluster of the pair is first a standby and then fenced
@@ -117,7 +117,7 @@ func TestThirdClusterIsRefused(t *testing.T) {
 // P1, P8: after dissolving a pair whose standby is lost, the primary accepts a new standby. If the
 // old standby returns, it is fenced and does not affect the new pair or its status.
 func TestDissolvedPrimaryAcceptsNewStandby(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, old := startPair(t)
 	old.kill()
 	a.operate("standby dissolve")
@@ -145,7 +145,7 @@ func TestDissolvedPrimaryAcceptsNewStandby(t *testing.T) {
 // P1: if the primary's data directories are emptied, the standby keeps the only copy of the data
 // and can take over without affecting the new cluster.
 func TestStandbyIgnoresDifferentClusterAtSameAddress(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startPair(t)
 	a.kill()
 	if err := os.RemoveAll(a.Nodes[0].DataDir); err != nil {
@@ -161,7 +161,7 @@ func TestStandbyIgnoresDifferentClusterAtSameAddress(t *testing.T) {
 
 // A collection that exceeds the size limit of a log entry reaches the standby in a full sync.
 func TestStandbyCopiesCollectionAboveEntryLimit(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startPair(t)
 	const fields, batch = 36_000, 500 // 1 KB each
 	app := testkit.MustDial(t, a.Nodes[0].Addr())

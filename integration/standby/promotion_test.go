@@ -30,7 +30,7 @@ func (s *site) fill() {
 // P1: a planned promotion keeps all keys and their expire times, and failback copies only the keys
 // that have changed since.
 func TestFailbackCopiesOnlyChanges(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startSite(t, 1), startSite(t, 1)
 	a.fill()
 	b.operate("standby start --from " + a.Nodes[0].SentinelAddr())
@@ -61,7 +61,7 @@ func TestFailbackCopiesOnlyChanges(t *testing.T) {
 // P1: replication and promotion keep working when either cluster loses its master, and a new
 // master of the primary sends only the changed keys.
 func TestStandbySurvivesFailovers(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startSite(t, 3), startSite(t, 3)
 	a.fill()
 	b.follow(a)
@@ -89,10 +89,10 @@ func TestStandbySurvivesFailovers(t *testing.T) {
 // P1, P8: if a promotion is interrupted after the primary has fenced itself, the primary accepts
 // writes again as soon as the clusters can communicate, and the promotion can be repeated.
 func TestInterruptedPromotionUnfencesPrimary(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for name, nodes := range map[string]int{"link cut": 1, "master killed": 3} {
 		t.Run(name, func(t *testing.T) {
-			harness.Parallel(t)
+			t.Parallel()
 			a, b := startSite(t, 1), startSite(t, nodes)
 			b.follow(a)
 			b.inbound.cut()
@@ -129,7 +129,7 @@ func TestInterruptedPromotionUnfencesPrimary(t *testing.T) {
 // P1: if one or both clusters lose their master at a random point of a promotion, one of them
 // ends up accepting writes, and no acknowledged write is lost.
 func TestInterruptedPromotionIsAtomic(t *testing.T) {
-	if !harness.Long() {
+	if !testkit.Full() {
 		t.Skip("slow; requires HOLDFAST_FULL=1")
 	}
 	from, to := startSite(t, 3), startSite(t, 3)
@@ -170,7 +170,7 @@ func TestInterruptedPromotionIsAtomic(t *testing.T) {
 
 // P1: of two concurrent promotions, exactly one succeeds.
 func TestOnlyOneConcurrentPromotionSucceeds(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startPair(t)
 	var errs [2]error
 	var both sync.WaitGroup
@@ -188,10 +188,10 @@ func TestOnlyOneConcurrentPromotionSucceeds(t *testing.T) {
 // P1, P8: after a forced promotion, the old primary is fenced as soon as either cluster can connect
 // to the other. It gives up the writes that it accepted meanwhile only with --discard.
 func TestForcedPromotionFencesPrimaryAfterPartition(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for i, name := range []string{"only the old primary is reachable", "only the new primary is reachable"} {
 		t.Run(name, func(t *testing.T) {
-			harness.Parallel(t)
+			t.Parallel()
 			a, b := startPair(t)
 			partition(a, b)
 			if out := b.operate(forcePromote); !strings.Contains(out, "has not been fenced yet") {
@@ -217,7 +217,7 @@ func TestForcedPromotionFencesPrimaryAfterPartition(t *testing.T) {
 // P8: a primary that has lost its majority counts as lost although one of its nodes responds, even
 // if that node has just restarted. The primary is fenced when it has a master again.
 func TestPrimaryWithoutMajorityCountsAsLost(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	opts := testkit.ClusterOptions{Size: 3, Args: []string{"--requirepass", "secret"}}
 	a, b := newSite(t, opts), newSite(t, testkit.ClusterOptions{Args: opts.Args})
 	a.password, b.password = "secret", "secret"
@@ -242,7 +242,7 @@ func TestPrimaryWithoutMajorityCountsAsLost(t *testing.T) {
 // P1: a forced promotion requires consent, and loses no write that the primary acknowledged before
 // the time that it reports.
 func TestForcedPromotionBoundsLoss(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startPair(t)
 	a.do("SET replicated v")
 	written := time.Now()
@@ -276,13 +276,13 @@ func TestForcedPromotionBoundsLoss(t *testing.T) {
 // P1: if the link fails in the middle of a command or a transaction, the promoted standby has none
 // of its effects.
 func TestPromotionDiscardsPartialCommand(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for name, line := range map[string]string{
 		"command":     "HSET partial f v g last-bytes h v",
 		"transaction": "EVAL redis.call('SET','partial','v');redis.call('DEL','session');redis.call('SET','z',ARGV[1]) 0 last-bytes",
 	} {
 		t.Run(name, func(t *testing.T) {
-			harness.Parallel(t)
+			t.Parallel()
 			a, b := startPair(t)
 			b.inbound.cut()
 			a.inbound.cutAfter("last-by")
@@ -298,7 +298,7 @@ func TestPromotionDiscardsPartialCommand(t *testing.T) {
 // P1, P8: if the new primary is lost, the fenced cluster can take over again, and the latest
 // promotion prevails when both are running.
 func TestLatestPromotionPrevails(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startPair(t)
 	b.operate(promote)
 	b.kill()
@@ -314,7 +314,7 @@ func TestLatestPromotionPrevails(t *testing.T) {
 // P1: a standby whose clock is ahead would expire sessions early, so the preflight check blocks its
 // promotion. The last recorded result counts after the primary is lost and the standby restarts.
 func TestClockSkewBlocksPromotion(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startSite(t, 1), newSite(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	if err := os.MkdirAll(b.Nodes[0].DataDir, 0o700); err != nil {
 		t.Fatal(err)
@@ -352,7 +352,7 @@ func (s *site) counters() map[string]int64 {
 // P1, P8: in any order of commands and connection resets, as long as nobody accepts a loss, exactly
 // one cluster accepts writes, and it has each acknowledged write once.
 func TestRandomCommandsLoseNoWrites(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))

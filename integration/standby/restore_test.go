@@ -45,7 +45,7 @@ func (s *site) restore(backup string) string {
 // P1: an old primary that is rebuilt from a backup keeps its cluster ID and is fenced, whether the
 // backup precedes the promotion or not. It can become the standby again.
 func TestRestoredClusterStaysFenced(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startPair(t)
 	id, asPrimary := a.field("cluster"), a.backup()
 	b.operate(promote)
@@ -79,7 +79,7 @@ func TestRestoredClusterStaysFenced(t *testing.T) {
 // P1: a backup that precedes the pairing has no record of it, so the restored cluster is fenced
 // only when the new primary reaches it.
 func TestClusterRestoredFromBeforePairingIsFencedByPeer(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startSite(t, 1), startSite(t, 1)
 	backup := a.backup()
 	b.follow(a)
@@ -96,7 +96,7 @@ func TestClusterRestoredFromBeforePairingIsFencedByPeer(t *testing.T) {
 // P1, P8: a copy of either cluster that is restored at other addresses and released for testing
 // never disturbs the pair.
 func TestRestoredCopyLeavesPairUndisturbed(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startPair(t)
 	epoch := a.field("epoch")
 	var copies []*site
@@ -124,7 +124,7 @@ func TestRestoredCopyLeavesPairUndisturbed(t *testing.T) {
 // P1, P8: if the primary is rebuilt from a backup or recovered, the standby keeps its data, which
 // may be newer. The operator can then continue with the data of either cluster.
 func TestRebuiltPrimaryAndStandbyCanBePairedAgain(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for _, c := range []struct {
 		name string
 		// rebuild pairs the clusters and writes the key "later". It then rebuilds the primary.
@@ -139,7 +139,7 @@ func TestRebuiltPrimaryAndStandbyCanBePairedAgain(t *testing.T) {
 	} {
 		rebuild := func(t *testing.T) (a, b *site) {
 			t.Helper()
-			harness.Parallel(t)
+			t.Parallel()
 			a, b = startSite(t, 1), startSite(t, 1)
 			a.do("SET session ann")
 			c.rebuild(a, b)

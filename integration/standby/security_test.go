@@ -16,7 +16,7 @@ import (
 // P1: a primary that rejects the standby's password is not lost. The standby reports the problem
 // and refuses even a forced promotion until the password is corrected.
 func TestWrongPasswordBlocksPromotion(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	opts := testkit.ClusterOptions{Args: []string{"--requirepass", "old", "--masterauth", "old"}}
 	a, b := newSite(t, opts), newSite(t, opts)
 	a.password, b.password = "old", "old"
@@ -53,10 +53,7 @@ func startTLSSite(t *testing.T, ca *authority.Authority) *site {
 
 // P1: a primary whose certificate the standby does not trust is not lost either.
 func TestUntrustedCertificateBlocksPromotion(t *testing.T) {
-	harness.Parallel(t)
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	t.Parallel()
 	ca := authority.New(t)
 	a, b := startTLSSite(t, ca), startTLSSite(t, ca)
 	b.follow(a)
@@ -77,7 +74,7 @@ const peerRules = "+psync +replconf +info +time +acl|list +config|get +standby|e
 // A user with peerRules is sufficient for replication, promotion and failback, and the lack of any
 // one rule is reported.
 func TestPeerUserNeedsExactlyTheseRules(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	opts := testkit.ClusterOptions{Args: []string{"--user", "peer on >secret " + peerRules, "--masteruser", "peer", "--masterauth", "secret"}}
 	a, b := newSite(t, opts), newSite(t, opts)
 	a.start()
@@ -109,7 +106,7 @@ func TestPeerUserNeedsExactlyTheseRules(t *testing.T) {
 
 // P1: malformed messages and messages from unrelated clusters change nothing.
 func TestHostileExchangeIsHarmless(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a, b := startPair(t)
 	claim := func(cluster, peer, rest string) string {
 		return fmt.Sprintf(`{"cluster":%q,"peer":%q,"nodes":["127.0.0.1:1"],"epoch":99,"holds-epoch":true,"writable":true%s}`, cluster, peer, rest)

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 const (
@@ -25,10 +24,10 @@ func (s *site) login(user string, ids ...string) {
 // A standby tracks sessions and tombstones without changing any key, and enforces its own policy
 // once it is promoted.
 func TestPromotedStandbyEnforcesPolicy(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	for _, name := range []string{"planned", "forced"} {
 		t.Run(name, func(t *testing.T) {
-			harness.Parallel(t)
+			t.Parallel()
 			a, b := startSite(t, 1), newSite(t, testkit.ClusterOptions{Args: []string{"--session-policy", webPolicy + maxAge}})
 			b.start()
 			a.do("SESSION POLICY SET " + webPolicy)
@@ -71,7 +70,7 @@ func TestPromotedStandbyEnforcesPolicy(t *testing.T) {
 // A policy that is added only to the primary is reported by both kinds of promotion, even if the
 // standby logs in as the restricted replication user.
 func TestPromotionReportsMissingPolicy(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	opts := testkit.ClusterOptions{Args: []string{"--user", "peer on >secret " + peerRules, "--masteruser", "peer", "--masterauth", "secret"}}
 	a, b := newSite(t, opts), newSite(t, opts)
 	a.start()
@@ -93,7 +92,7 @@ func TestPromotionReportsMissingPolicy(t *testing.T) {
 
 // A Redis replica receives every removal and every expire time that results from a policy.
 func TestRedisReplicaFollowsPolicy(t *testing.T) {
-	harness.Parallel(t)
+	t.Parallel()
 	a := startSite(t, 1)
 	redis := testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	redis.MustDo(t, "REPLICAOF", "127.0.0.1", fmt.Sprint(a.Nodes[0].Port))

@@ -27,9 +27,6 @@ type site struct {
 // unless opts specifies a size.
 func newSite(t *testing.T, opts testkit.ClusterOptions) *site {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	first := testkit.Ports(t)
 	opts.Size = cmp.Or(opts.Size, 1)
 	opts.NodeArgs = func(i int) []string { return []string{"--replica-announce-port", strconv.Itoa(first + i)} }

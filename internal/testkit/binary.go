@@ -2,45 +2,28 @@ package testkit
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 )
 
-// built caches the binaries built by this test process.
-var built struct {
-	sync.Mutex
-	dir      string                 // removed by Main
-	programs map[string]*lazyBinary // keyed by build tags, directory or commit
-}
-
-// building serializes builds, because concurrent builds would compile the same packages twice.
-var building sync.Mutex
-
-// lazyBinary is a binary that is built on first use. Other tests that need it wait for the build.
-type lazyBinary struct {
-	sync.Mutex
-	path string // empty until built
-}
-
-// Main runs the tests and then removes the binaries they built. A package that uses Binary must
-// call Main from TestMain and exit with the result.
+// Main runs the tests and then removes the binaries they built, unless other packages share them. A
+// package that uses Binary or Sandbox must call Main from TestMain and exit with the result.
 func Main(m *testing.M) int {
 	execWithFilter()
-	code := m.Run()
-	built.Lock()
-	defer built.Unlock()
-	if built.dir != "" && os.Getenv(sandboxBinDirEnv) == "" {
-		_ = os.RemoveAll(built.dir)
+	if os.Getenv(runDirEnv) == "" {
+		defer func() { _ = os.RemoveAll(os.Getenv(runDirEnv)) }()
 	}
-	return code
+	return m.Run()
 }
 
-// Binary returns the path of the holdfast binary. Each test process builds it once for each set of
+// Binary returns the path of the holdfast binary, which is built once per test run for each set of
 // build tags. If there are no tags, HOLDFAST_BIN can name a prebuilt binary.
 func Binary(tb testing.TB, tags ...string) string {
 	tb.Helper()
@@ -52,19 +35,19 @@ func Binary(tb testing.TB, tags ...string) string {
 }
 
 // Program builds the main package in dir, relative to the repository root, and returns the binary's
-// path. The package is built once per test process.
+// path. The package is built once per test run.
 func Program(tb testing.TB, dir string) string {
 	tb.Helper()
 	return buildOnce(tb, strings.ReplaceAll(dir, "/", "-"), func() source { return source{Root(), dir, ""} })
 }
 
 // BinaryAt returns the path of a holdfast binary built from the given commit. The binary is built
-// once per test process. BinaryAt skips the test if the commit is missing, as in a shallow clone.
+// once per test run. BinaryAt skips the test if the commit is missing, as in a shallow clone.
 func BinaryAt(tb testing.TB, commit string) string {
 	tb.Helper()
 	return buildOnce(tb, commit, func() source {
 		if err := run(Root(), "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
-			tb.Skipf("cannot build earlier release: commit %s not found: %v", commit, err)
+			Unavailable(tb, "cannot build earlier release: commit %s not found: %v", commit, err)
 		}
 		tree := filepath.Join(tb.TempDir(), "tree")
 		archive := tree + ".tar"
@@ -81,28 +64,6 @@ func BinaryAt(tb testing.TB, commit string) string {
 	})
 }
 
-// buildOnce returns the path of the named binary, building it on the first call.
-func buildOnce(tb testing.TB, name string, from func() source) string {
-	tb.Helper()
-	built.Lock()
-	if built.programs == nil {
-		built.programs = map[string]*lazyBinary{}
-	}
-	p := built.programs[name]
-	if p == nil {
-		p = &lazyBinary{}
-		built.programs[name] = p
-	}
-	built.Unlock()
-
-	p.Lock()
-	defer p.Unlock()
-	if p.path == "" {
-		p.path = build(tb, from(), name)
-	}
-	return p.path
-}
-
 // run executes a command in dir and waits for it to exit.
 func run(dir string, args ...string) error {
 	cmd := exec.CommandContext(context.Background(), args[0], args[1:]...) //nolint:gosec // arguments come from tests
@@ -116,49 +77,63 @@ func run(dir string, args ...string) error {
 // source identifies a main package by its directory relative to root, along with its build tags.
 type source struct{ root, dir, tags string }
 
-// build compiles s with CGO_ENABLED=0, like a release build. It reuses the binary if another
-// sandbox of the same test process has already built it.
-func build(tb testing.TB, s source, name string) string {
+// buildOnce returns the path of the named binary. It builds the binary unless a process of this test
+// run has done so. Builds take turns, because concurrent ones would compile the same packages twice.
+func buildOnce(tb testing.TB, name string, from func() source) string {
 	tb.Helper()
-	path := filepath.Join(builtDir(tb), "holdfast-"+strings.ReplaceAll(name, ",", "-"))
+	path := filepath.Join(runDir(tb), "holdfast-"+strings.ReplaceAll(name, ",", "-"))
 	if _, err := os.Stat(path); err == nil {
 		return path
 	}
-	building.Lock()
-	defer building.Unlock()
-	unfinished := fmt.Sprintf("%s.%d", path, os.Getpid())
-	pgo := "-pgo=auto"
-	if s.tags != "" { // never released, so not worth compiling with the profile
-		pgo = "-pgo=off"
+	lock, err := os.Open(runDir(tb))
+	if err == nil {
+		defer lock.Close()
+		err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX)
 	}
-	cmd := exec.CommandContext(context.Background(), "go", "build", pgo, "-tags", s.tags, "-o", unfinished, ".") //nolint:gosec // tags come from tests
+	if err != nil {
+		tb.Fatal(err)
+	}
+	if _, err := os.Stat(path); err != nil {
+		build(tb, from(), path)
+	}
+	return path
+}
+
+// build compiles s with CGO_ENABLED=0, like a release build. The file appears at path only when it
+// is complete.
+func build(tb testing.TB, s source, path string) {
+	tb.Helper()
+	cmd := exec.CommandContext(context.Background(), "go", "build", "-tags", s.tags, "-o", path+".new") //nolint:gosec // tags come from tests
+	if testing.Testing() {
+		// A profile would make the compiler rebuild every package. Benchmark programs do use it.
+		cmd.Args = append(cmd.Args, "-pgo=off")
+	}
 	cmd.Dir = filepath.Join(s.root, s.dir)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off") // the module may be outside the workspace
 	if out, err := cmd.CombinedOutput(); err != nil {
 		tb.Fatalf("go build %s: %v\n%s", s.dir, err, out)
 	}
-	if err := os.Rename(unfinished, path); err != nil {
+	if err := os.Rename(path+".new", path); err != nil {
 		tb.Fatal(err)
 	}
-	return path
 }
 
-// builtDir returns the output directory for binaries, creating it if necessary.
-func builtDir(tb testing.TB) string {
+// createRunDir creates the directory that runDirEnv names, unless the test runner has done so.
+var createRunDir = sync.OnceValue(func() error {
+	if os.Getenv(runDirEnv) != "" {
+		return nil
+	}
+	dir, err := os.MkdirTemp("", "holdfast-test-")
+	return errors.Join(err, os.Setenv(runDirEnv, dir))
+})
+
+// runDir returns the directory that the processes of this test run share.
+func runDir(tb testing.TB) string {
 	tb.Helper()
-	built.Lock()
-	defer built.Unlock()
-	if built.dir == "" {
-		built.dir = os.Getenv(sandboxBinDirEnv)
+	if err := createRunDir(); err != nil {
+		tb.Fatal(err)
 	}
-	if built.dir == "" {
-		dir, err := os.MkdirTemp("", "holdfast-bin-") //nolint:usetesting // must outlive the first test
-		if err != nil {
-			tb.Fatal(err)
-		}
-		built.dir = dir
-	}
-	return built.dir
+	return os.Getenv(runDirEnv)
 }
 
 // Root returns the root of the workspace that contains the working directory.

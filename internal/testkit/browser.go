@@ -33,9 +33,7 @@ type Browser struct {
 // installed.
 func StartBrowser(tb testing.TB) *Browser {
 	tb.Helper()
-	if _, err := exec.LookPath(browserProgram); err != nil {
-		tb.Skip("this test needs " + browserProgram + ", which deploy/test-deps.sh installs")
-	}
+	Need(tb, browserProgram)
 	childIn, requests, inErr := os.Pipe()
 	replies, childOut, outErr := os.Pipe()
 	if err := errors.Join(inErr, outErr); err != nil {

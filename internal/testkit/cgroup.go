@@ -16,7 +16,7 @@ func WithMemoryLimit(tb testing.TB, path string, bytes int64) string {
 	tb.Helper()
 	dir, err := createCgroup(fmt.Sprintf("holdfast-test-%d", os.Getpid()), bytes)
 	if err != nil {
-		tb.Skipf("cannot create a memory cgroup: %v", err)
+		Unavailable(tb, "cannot create a memory cgroup: %v", err)
 	}
 	tb.Cleanup(func() {
 		Eventually(tb, 10*time.Second, "cgroup removed", func() error { return os.Remove(dir) })

@@ -38,6 +38,9 @@ type ClusterOptions struct {
 	// the others join it with replicaof. Nodes then generate their IDs, so Node.ID is only a label
 	// for messages.
 	JoinByReplicaof bool
+	// OnDisk puts the data directories on a disk. Otherwise a test uses MemoryDir, so that a busy
+	// disk causes no election. Benchmarks always use a disk.
+	OnDisk bool
 	// NodeArgs, if not nil, returns extra flags for node i.
 	NodeArgs func(i int) []string
 }
@@ -175,6 +178,9 @@ func (c *Cluster) host(i int) string {
 // prepare sets up a node's data directory and process.
 func (c *Cluster) prepare(n *Node, flags ...string) {
 	dir := c.tb.TempDir()
+	if _, isTest := c.tb.(*testing.T); isTest && !c.opts.OnDisk {
+		dir = MemoryDir(c.tb)
+	}
 	n.DataDir = filepath.Join(dir, "data")
 	args := []string{
 		"--dir", n.DataDir, "--bind", n.host,

@@ -67,6 +67,7 @@ func NewNetwork(tb testing.TB, hosts int) *Network {
 func NewNetworkOf(tb testing.TB, addrs ...string) *Network {
 	tb.Helper()
 	needSandbox(tb)
+	Need(tb, "nft")
 	n := &Network{tb: tb, prefix: addrs[0][:strings.LastIndexByte(addrs[0], '.')+1]}
 	home, err := unix.Open("/proc/self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -190,7 +191,7 @@ func (n *Network) Set(paths ...Path) error {
 	cmd := exec.CommandContext(context.Background(), "nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(script.String())
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("nft (deploy/test-deps.sh installs it): %w\n%s", err, out)
+		return fmt.Errorf("nft: %w\n%s", err, out)
 	}
 	return nil
 }

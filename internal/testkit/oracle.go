@@ -18,7 +18,7 @@ type Oracle struct {
 	series  []int // prefix of the version, such as 7.2 or 8
 }
 
-// The oracles that are newer than OracleVersion. deploy/test-oracles.sh installs them.
+// The oracles that are newer than OracleVersion. tools/install.sh installs them.
 var (
 	Redis72 = Oracle{"Redis", []int{7, 2}} // the version that Holdfast reports
 	Redis8  = Oracle{"Redis", []int{8}}
@@ -51,7 +51,10 @@ func (o Oracle) Start(tb testing.TB, directives ...string) *Redis {
 			return StartRedisBinary(tb, b.Path, directives...)
 		}
 	}
-	tb.Skipf(`%s is not on the PATH; "make test-newer" installs it`, o)
+	if Full() {
+		Unavailable(tb, "%s is not installed", o)
+	}
+	tb.Skipf(`%s is not on the PATH; "make test-full" installs it`, o)
 	return nil
 }
 

@@ -121,7 +121,7 @@ func startRedis(tb testing.TB, program string, port int, dir string, args []stri
 	tb.Helper()
 	path, err := exec.LookPath(program)
 	if err != nil {
-		tb.Fatalf("%s is required as a reference; install the Debian package of the same name: %v", program, err)
+		tb.Fatalf("%s is required as a reference; \"make test\" installs it: %v", program, err)
 	}
 	r := &Redis{
 		Process: NewProcess(tb, Command{Name: fmt.Sprintf("%s-%d", filepath.Base(program), port), Path: path, Args: args, Dir: dir}),

@@ -13,11 +13,8 @@ import (
 	"time"
 )
 
-// Environment variables set for a sandboxed test process.
-const (
-	sandboxEnv       = "HOLDFAST_TEST_SANDBOX" // non-empty inside a sandbox
-	sandboxBinDirEnv = "HOLDFAST_TEST_BUILT"   // directory of binaries already built
-)
+// sandboxEnv names an environment variable that is not empty inside a sandbox.
+const sandboxEnv = "HOLDFAST_TEST_SANDBOX"
 
 // sandboxMargin is the time reserved for the parent process to report the sandboxed test's result.
 const sandboxMargin = 5 * time.Second
@@ -36,9 +33,6 @@ const sandboxMargin = 5 * time.Second
 // package defines.
 func Sandbox(t *testing.T) bool {
 	t.Helper()
-	if runtime.GOOS != "linux" {
-		t.Skip("needs Linux namespaces")
-	}
 	if os.Getenv(sandboxEnv) != "" {
 		EnterSandbox(t)
 		return true
@@ -50,24 +44,28 @@ func Sandbox(t *testing.T) bool {
 		limit = (time.Until(end) - sandboxMargin).String()
 	}
 	if err := CheckNamespaces(ctx); err != nil {
-		t.Logf("cannot create namespaces (a container needs CAP_SYS_ADMIN and CAP_NET_ADMIN): %v", err)
-		if os.Getenv("HOLDFAST_FULL") != "" {
-			t.FailNow()
+		const reason = "cannot create namespaces (a container needs CAP_SYS_ADMIN and CAP_NET_ADMIN): %v"
+		if Full() {
+			t.Fatalf(reason, err)
 		}
-		t.SkipNow()
+		Unavailable(t, reason, err)
 	}
+	Need(t, "ip")
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	args := []string{"-test.run", "^" + t.Name() + "$", "-test.count", "1", "-test.v", "-test.timeout", limit}
+	if testing.Short() {
+		args = append(args, "-test.short")
+	}
 	flag.Visit(func(f *flag.Flag) {
 		if !strings.HasPrefix(f.Name, "test.") {
 			args = append(args, "-"+f.Name+"="+f.Value.String())
 		}
 	})
 	cmd := SandboxCommand(ctx, self, args...)
-	cmd.Env = append(cmd.Env, sandboxBinDirEnv+"="+builtDir(t))
+	cmd.Env = append(cmd.Env, runDirEnv+"="+runDir(t))
 	out, err := cmd.CombinedOutput()
 	t.Logf("inside:\n%s", out)
 	if err != nil {
@@ -80,7 +78,7 @@ func Sandbox(t *testing.T) bool {
 // process. It is for programs other than tests, which must then call EnterSandbox.
 func SandboxCommand(ctx context.Context, path string, args ...string) *exec.Cmd {
 	cmd := withNamespaces(exec.CommandContext(ctx, path, args...)) //nolint:gosec // set by the test
-	cmd.Env = append(os.Environ(), sandboxEnv+"=1", "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
+	cmd.Env = append(os.Environ(), sandboxEnv+"=1")
 	return cmd
 }
 
@@ -112,9 +110,6 @@ func needSandbox(tb testing.TB) {
 func runTool(tb testing.TB, args ...string) {
 	tb.Helper()
 	if err := run("", args...); err != nil {
-		if errors.Is(err, exec.ErrNotFound) {
-			tb.Fatalf("%v; deploy/test-deps.sh installs it", err)
-		}
 		tb.Fatal(err)
 	}
 }

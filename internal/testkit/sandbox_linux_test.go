@@ -57,9 +57,6 @@ func countDelivered(t *testing.T, from, to net.PacketConn, n int) int {
 // A network drops packets only on the given paths, honors the loss percentage, and routes to a
 // moved host's new address.
 func TestNetworkPartitions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	if !testkit.Sandbox(t) {
 		return
 	}
@@ -171,9 +168,6 @@ func TestSandboxSleeper(t *testing.T) {
 
 // Killing a test also kills its sandboxed processes, so no network or mount is leaked.
 func TestSandboxDiesWithTest(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	if !testkit.Sandbox(t) { // skips the test if namespaces are unavailable
 		return
 	}

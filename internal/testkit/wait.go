@@ -9,23 +9,19 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-const pollInterval = 10 * time.Millisecond
-
-// Poll calls cond every 10 ms until it returns nil. When ctx is done, Poll calls cond one last
-// time, in case the machine was suspended, and returns the result. cond must not block
-// indefinitely.
+// Poll calls cond until it returns nil. The pause between calls grows from 10 ms to 100 ms, so that
+// a long wait costs little CPU time. When ctx is done, Poll calls cond one last time, in case the
+// machine was suspended, and returns the result. cond must not block indefinitely.
 func Poll(ctx context.Context, cond func() error) error {
-	ticker := time.NewTicker(pollInterval)
-	defer ticker.Stop()
-	for {
-		if cond() == nil {
-			return nil
+	const shortest, longest = 10 * time.Millisecond, 100 * time.Millisecond
+	for waited := time.Duration(0); ; {
+		done := ctx.Err() != nil
+		if err := cond(); err == nil || done {
+			return err
 		}
-		select {
-		case <-ctx.Done():
-			return cond()
-		case <-ticker.C:
-		}
+		pause := min(max(waited/10, shortest), longest)
+		Pause(ctx, pause)
+		waited += pause
 	}
 }
 

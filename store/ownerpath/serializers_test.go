@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 var (
@@ -33,7 +35,7 @@ func TestAgreesWithSerializers(t *testing.T) {
 	} {
 		t.Run(g.format, func(t *testing.T) {
 			if command(t, g.probe).Run() != nil {
-				t.Skipf("%q failed; deploy/test-deps.sh installs the serializer", g.probe)
+				testkit.Unavailable(t, "%q failed", g.probe)
 			}
 			out, err := command(t, g.command, strconv.Itoa(seed), strconv.Itoa(*valuesFlag), g.format).Output()
 			if n := strings.Count(string(out), "\n"); err != nil || n != *valuesFlag {

@@ -81,7 +81,7 @@ func (s *Scenario) Run(t testing.TB, libraries []Library) {
 
 	s.RunStep(t, s.Crash)
 	s.RunStep(t, func(t testing.TB) { s.loseSentinel(t, phaseSentinelLoss) })
-	if harness.Long() {
+	if testkit.Full() {
 		s.RunStep(t, func(t testing.TB) { s.loseSentinel(t, phaseSecondSentinelLoss) })
 	}
 	s.RunStep(t, s.HandOver)
@@ -96,7 +96,7 @@ func (s *Scenario) RunStep(t testing.TB, step func(t testing.TB)) {
 	first := len(s.Phases)
 	for n := 1; ; n++ {
 		step(t)
-		if harness.Long() {
+		if testkit.Full() {
 			return // the phase lasts until the next step starts
 		}
 		err := s.checkPhases(first)

@@ -26,12 +26,9 @@ func (n *ConfigNode) Configure(t *testing.T, lines ...string) {
 	}
 }
 
-// NewConfigNode prepares a ConfigNode without starting it. It skips the test with -short.
+// NewConfigNode prepares a ConfigNode without starting it.
 func NewConfigNode(t *testing.T) *ConfigNode {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	root, port := t.TempDir(), testkit.Ports(t)
 	n := &ConfigNode{Conf: filepath.Join(root, "holdfast.conf"), Dir: filepath.Join(root, "data"), Addr: testkit.Loopback(port), Port: port}
 	n.Process = testkit.NewProcess(t, testkit.Command{Name: "node", Path: testkit.Binary(t), Args: []string{n.Conf}, Dir: root})

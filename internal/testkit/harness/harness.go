@@ -3,7 +3,6 @@ package harness
 import (
 	"cmp"
 	"context"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -14,41 +13,18 @@ import (
 // Timeout is how long a cluster may take to become healthy on a busy machine.
 const Timeout = 30 * time.Second
 
-// Long reports whether this is a full test run (HOLDFAST_FULL=1) rather than a short run.
-func Long() bool { return os.Getenv("HOLDFAST_FULL") != "" }
-
 // Pick returns its first argument in short runs and its second in full test runs.
 func Pick[T any](short, full T) T {
-	if Long() {
+	if testkit.Full() {
 		return full
 	}
 	return short
 }
 
-// Parallel marks a test as able to tolerate a busy machine. Such tests run in parallel after the
-// package's serial tests. They spend most of their time waiting, so "make test" runs four at a time
-// even on machines with fewer CPUs. In full test runs, the test runs alone. If it has neither more
-// load nor stricter limits there, call t.Parallel instead.
-func Parallel(t *testing.T) {
-	t.Helper()
-	if !Long() {
-		t.Parallel()
-	}
-}
-
-// StartCluster starts a cluster, or skips the test with -short.
-func StartCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	return testkit.StartCluster(t, opts)
-}
-
 // StableTimeout is the election timeout of a stable cluster.
 const StableTimeout = 2 * time.Second
 
-// StartStableCluster is like StartCluster, but the election timeout is so long that a busy machine
+// StartStableCluster is like testkit.StartCluster, but the election timeout is so long that a busy machine
 // causes no election. In exchange, startup, a node restart and an unplanned failover each take a
 // few seconds, so the test should run in parallel with others.
 func StartStableCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
@@ -56,7 +32,7 @@ func StartStableCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Clus
 	if opts.Size != 1 { // a single node is stable anyway
 		opts.Args = append([]string{"--election-timeout", StableTimeout.String()}, opts.Args...)
 	}
-	return StartCluster(t, opts)
+	return testkit.StartCluster(t, opts)
 }
 
 // Quantile returns the q-quantile of values. For q = 1 that is the maximum.
@@ -72,15 +48,6 @@ func Quantile[T cmp.Ordered](values []T, q float64) T {
 // Attempts returns the number of attempts for a test that can fail because of a busy machine or an
 // unexpected election. In full test runs, each test runs alone and gets a single attempt.
 func Attempts() int { return Pick(3, 1) }
-
-// Sandbox is like testkit.Sandbox but skips the test with -short.
-func Sandbox(t *testing.T) bool {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	return testkit.Sandbox(t)
-}
 
 // MiB is one mebibyte in bytes.
 const MiB = 1 << 20
