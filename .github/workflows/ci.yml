@@ -9,7 +9,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 85
+    timeout-minutes: 60
     container:
       # The tests compare against Debian 12's Redis 7.0, and create namespaces and mounts.
       image: golang:1.26-bookworm

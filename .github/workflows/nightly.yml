@@ -4,9 +4,24 @@ on:
   workflow_dispatch:
 permissions: {contents: read}
 jobs:
-  test-full:
+  parts:
     runs-on: ubuntu-latest
-    timeout-minutes: 360
+    timeout-minutes: 5
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - id: list
+        run: echo "parts=$(make parts | jq --raw-input --compact-output 'split(" ")')" >>"$GITHUB_OUTPUT"
+  test-full:
+    needs: parts
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.parts.outputs.parts) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
     container:
       # The tests compare against Debian 12's Redis 7.0, and create namespaces and mounts.
       image: golang:1.26-bookworm
@@ -16,7 +31,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: {fetch-depth: 0, persist-credentials: false}
-      - run: make test-full
+      - run: make test-full PART=${{ matrix.part }}
   vuln:
     runs-on: ubuntu-latest
     timeout-minutes: 15

@@ -1,0 +1,126 @@
+#!/usr/bin/env bash
+# Installs what a group of tests needs and the machine lacks: tools/install.sh GROUP...
+#
+# Self-contained programs are unpacked into the user's cache directory, where the tests find them.
+# Only interpreters and their libraries are installed system-wide, which requires root or sudo. No
+# service is enabled or started.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/holdfast # see internal/testkit/programs.go
+PATH=$PATH:/usr/sbin:/sbin:$cache/root/usr/bin:$cache/root/usr/sbin:$cache/root/bin
+
+# A package is written as NAME, or as NAME:PROGRAM if any PROGRAM on the PATH will do.
+
+group_base() {
+	# The Redis packages are unpacked together, because their programs are links to one file.
+	[ -z "$(missing redis-server:redis-server redis-tools:redis-cli redis-sentinel:redis-sentinel)" ] ||
+		unpack redis-server redis-tools redis-sentinel
+	# The tests that need the other programs are skipped without them.
+	unpack $(missing strace:strace iproute2:ip nftables:nft) || true
+
+	local version
+	version=$(LD_LIBRARY_PATH=$(printf '%s:' "$cache"/root/usr/lib/*-linux-gnu) redis-server --version)
+	[[ $version == *" v=7.0."* ]] || echo "The tests expect Redis 7.0. Some replies will differ with: $version" >&2
+}
+
+group_libraries() {
+	install_system $(missing nodejs:node npm:npm libredis-perl \
+		python3-{redis,django-redis,flask-session,flask-login,cachelib,beaker,dogpile.cache,msgpack} \
+		php-{cli,redis,predis,laravel-framework,symfony-lock,symfony-security-http} \
+		ruby ruby-{redis,redis-rack,warden,actionpack,rack-attack,sidekiq})
+	local lock
+	for lock in integration/*/*/package-lock.json; do
+		[ "${lock%/*}/node_modules/.package-lock.json" -nt "$lock" ] && continue
+		echo "installing the Node.js modules of ${lock%/*}"
+		retry npm ci --prefix "${lock%/*}" --prefer-offline --no-audit --no-fund --loglevel=error
+	done
+	GOWORK=off retry go -C integration/sessions/go mod download
+}
+
+group_deploy() {
+	unpack $(missing haproxy:haproxy prometheus:promtool)
+	install_system $(missing buildah:buildah chromium-headless-shell:chromium-headless-shell curl:curl openssl:openssl)
+	echo "building Helm and nFPM, unless they are in Go's build cache"
+	GOWORK=off retry go tool -modfile=tools/helm.mod helm version >/dev/null
+	GOWORK=off retry go tool -modfile=tools/packages.mod nfpm --version >/dev/null
+	GOWORK=off retry go mod download # a test builds the container image offline
+}
+
+# Newer Redis and Valkey servers to compare against. Debian does not package them.
+group_oracles() {
+	local package dir
+	for package in redis-server=7.2 redis-server=8 valkey-server=9; do
+		dir=$cache/oracles/${package/=/-}
+		[ -x "$dir/bin/${package%=*}" ] && continue
+		if ! command -v micromamba >/dev/null; then
+			echo "micromamba is not installed, so $package is tested only if it is on the PATH." >&2
+			continue
+		fi
+		echo "installing $package from conda-forge into $dir"
+		retry micromamba create --yes --quiet --prefix "$dir" --channel conda-forge "$package"
+	done
+}
+
+# missing prints the names of the given packages that are not available.
+missing() {
+	local package
+	for package; do
+		case $package in
+		*:*) command -v "${package#*:}" >/dev/null ;;
+		*) dpkg-query --show --showformat '${db:Status-Status}' "$package" 2>/dev/null | grep -qx installed ;;
+		esac || echo "${package%:*}"
+	done
+}
+
+# unpack extracts packages, and those of their dependencies that are not installed, into the cache.
+unpack() {
+	[ $# -gt 0 ] || return 0
+	need_apt "$@" || return
+	echo "unpacking into $cache/root: $*"
+	local work dependencies deb status=0
+	work=$(mktemp -d)
+	mkdir -p "$work/lists/partial" "$cache/root"
+	local apt=(apt-get -qq -o "Dir::State::Lists=$work/lists" -o "Dir::Cache=$work" -o Debug::NoLocking=1 -o APT::Sandbox::User=)
+	retry "${apt[@]}" update &&
+		dependencies=$("${apt[@]}" --simulate --no-install-recommends install "$@" | awk '$1 == "Inst" && $3 !~ /^\[/ {print $2}') &&
+		(cd "$work" && retry "${apt[@]}" download "$@" $dependencies) &&
+		for deb in "$work"/*.deb; do dpkg-deb --extract "$deb" "$cache/root"; done || status=$?
+	rm -rf "$work"
+	return $status
+}
+
+# install_system installs packages system-wide. Their maintainer scripts find no-ops in place of the
+# programs that enable and start services.
+install_system() {
+	[ $# -gt 0 ] || return 0
+	need_apt "$@"
+	echo "installing system-wide with apt-get: $*"
+	local sudo=() stubs name
+	[ "$(id -u)" -eq 0 ] || sudo=(sudo)
+	stubs=$(mktemp -d)
+	for name in deb-systemd-helper deb-systemd-invoke invoke-rc.d update-rc.d systemctl; do ln -s /bin/true "$stubs/$name"; done
+	local apt=("${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300
+		-o Dpkg::Options::=--force-confold -o "DPkg::Path=$stubs:/usr/sbin:/usr/bin:/sbin:/bin")
+	retry "${apt[@]}" update || echo "The package lists may be out of date." >&2
+	retry "${apt[@]}" install --yes --no-install-recommends "$@" >/dev/null
+	rm -r "$stubs"
+}
+
+need_apt() {
+	command -v apt-get >/dev/null && return
+	echo "This machine has no apt-get. Install the equivalents of these Debian packages: $*" >&2
+	return 1
+}
+
+# retry runs a download up to four times, because mirrors are unreliable.
+retry() {
+	local n
+	for n in 1 2 3; do
+		"$@" </dev/null && return
+		echo "failed, retrying in $((n * 5)) s: $*" >&2
+		sleep $((n * 5))
+	done
+	"$@" </dev/null
+}
+
+for group; do "group_$group"; done
