@@ -49,13 +49,6 @@ type history struct {
 	points []point // oldest first; guarded by mu
 
 	last totals // reading at the last point; owned by the caller of add
-
-	// cache is locked while the peers are queried, so concurrent callers share one result.
-	cache struct {
-		sync.Mutex
-		text []byte
-		at   time.Duration // clock.Boot time of the cached result
-	}
 }
 
 // Run records the history until ctx is canceled. It needs its own goroutine because it waits for
@@ -130,19 +123,17 @@ func (h *history) samples() []point {
 // History returns the last hour of statistics of every reachable node as JSON. The result is shared
 // and must not be modified.
 func (m *Monitor) History(ctx context.Context) []byte {
-	cache := &m.history.cache
-	cache.Lock()
-	defer cache.Unlock()
-	if cache.text != nil && m.cfg.Clock.Boot()-cache.at < cacheTTL {
-		return cache.text
-	}
+	return m.historyCache.get(ctx, m.cfg.Clock, m.queryHistory)
+}
+
+func (m *Monitor) queryHistory(ctx context.Context) []byte {
 	v := m.cfg.Raft.View()
 	ids := make([]string, len(v.Members))
 	for i, member := range v.Members {
 		ids[i] = member.ID
 	}
 	nodes := map[string][]point{v.Self: m.history.samples()}
-	for i, points := range queryPeers[[]point](context.WithoutCancel(ctx), m.cfg.Raft, &v, ids, historyKind) {
+	for i, points := range queryPeers[[]point](ctx, m.cfg.Raft, &v, ids, historyKind) {
 		if points != nil {
 			nodes[ids[i]] = *points
 		}
@@ -155,6 +146,5 @@ func (m *Monitor) History(ctx context.Context) []byte {
 	if err != nil {
 		return nil // unreachable: strings and finite numbers always encode
 	}
-	cache.text, cache.at = text, m.cfg.Clock.Boot()
 	return text
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -80,12 +79,9 @@ type Monitor struct {
 	stats   limits.Bypassable[storeStats]
 	history history
 
-	// cache is locked while the peers are queried, so concurrent callers share one result.
-	cache struct {
-		sync.Mutex
-		status *status.Cluster
-		at     time.Duration // clock.Boot time of the cached result
-	}
+	statusCache  cache[*status.Cluster]
+	historyCache cache[[]byte]
+
 	masters atomic.Pointer[[]status.Change] // recent masters, newest first
 	outage  atomic.Pointer[outageReason]
 	lagging atomic.Bool // the node trails its peers by more than maxLag

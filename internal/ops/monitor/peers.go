@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // Kinds of peer connections. On each, the accepting node sends one JSON value.
@@ -22,6 +23,8 @@ const (
 	// queryTimeout limits the time spent collecting all peers' responses.
 	queryTimeout     = 500 * time.Millisecond
 	maxResponseBytes = 256 << 10
+	// cacheTTL is how long callers share the result of a query.
+	cacheTTL = 500 * time.Millisecond
 )
 
 // ServePeers registers the handlers for the other nodes' queries. It must be called once.
@@ -37,6 +40,25 @@ func respond[T any](value func() T) func(net.Conn, string) {
 		defer time.AfterFunc(queryTimeout, func() { _ = conn.Close() }).Stop()
 		_ = json.NewEncoder(conn).Encode(value()) // fails only if the peer has disconnected
 	}
+}
+
+// cache shares the result of querying the peers among callers.
+type cache[T any] struct {
+	mu      sync.Mutex // held during the query, so that concurrent callers wait for its result
+	value   T
+	expires time.Duration // clock.Boot time
+}
+
+// get returns the cached result, and first calls query if there is none or it has expired. The
+// query ignores the cancellation of ctx, because other callers share the result.
+func (c *cache[T]) get(ctx context.Context, clk clock.Clock, query func(context.Context) T) T {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.expires == 0 || clk.Boot() >= c.expires {
+		c.value = query(context.WithoutCancel(ctx))
+		c.expires = clk.Boot() + cacheTTL
+	}
+	return c.value
 }
 
 // queryPeers queries the given nodes concurrently and returns their responses in the same order.

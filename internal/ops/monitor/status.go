@@ -15,9 +15,6 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// cacheTTL is how long callers of Cluster share a result.
-const cacheTTL = 500 * time.Millisecond
-
 type outageReason struct {
 	at   time.Duration // clock.Boot time at which the text was computed
 	text string
@@ -173,19 +170,17 @@ func (m *Monitor) Page(ctx context.Context) []byte {
 // Cluster queries all reachable nodes and returns the combined status. The result is shared and
 // must not be modified.
 func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
-	m.cache.Lock()
-	defer m.cache.Unlock()
-	if m.cache.status != nil && m.cfg.Clock.Boot()-m.cache.at < cacheTTL {
-		return m.cache.status
-	}
+	return m.statusCache.get(ctx, m.cfg.Clock, m.queryStatus)
+}
+
+func (m *Monitor) queryStatus(ctx context.Context) *status.Cluster {
 	v := m.cfg.Raft.View()
 	c := m.localView(&v)
 	ids := make([]string, len(c.Nodes))
 	for i := range c.Nodes {
 		ids[i] = c.Nodes[i].ID
 	}
-	// Ignore this caller's cancellation, because other callers share the result.
-	merge(c, queryPeers[response](context.WithoutCancel(ctx), m.cfg.Raft, &v, ids, statusKind))
+	merge(c, queryPeers[response](ctx, m.cfg.Raft, &v, ids, statusKind))
 	if c.Master == c.ReportedBy { // query the local node last, as its role may have changed since
 		self := m.selfStatus()
 		c.Primacy, c.MasterUnchecked = self.Primacy, self.lacksPeerProblems()
@@ -204,7 +199,6 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 		c.Policies = status.DescribePolicies(m.storeStats().stats.Sessions)
 	}
 	c.Verdict = c.Judge()
-	m.cache.status, m.cache.at = c, m.cfg.Clock.Boot()
 	return c
 }
 
