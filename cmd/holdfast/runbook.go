@@ -61,7 +61,7 @@ func (p program) searchRunbook(query string) error {
 
 func (p program) listEntries(entries []runbookEntry) {
 	for _, e := range entries {
-		fmt.Fprintln(p.stdout, "  holdfast runbook", e.anchor())
+		fmt.Fprintln(p.stdout, "  holdfast runbook", docs.Anchor(e.heading))
 	}
 }
 
@@ -105,11 +105,6 @@ func runbookEntries(markdown string) (entries []runbookEntry) {
 		}
 	}
 	return entries
-}
-
-// anchor returns the entry's link anchor.
-func (e runbookEntry) anchor() string {
-	return strings.ToLower(strings.ReplaceAll(e.heading, " ", "-"))
 }
 
 // render formats the entry for a terminal, turning its links into footnotes.

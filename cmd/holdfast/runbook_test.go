@@ -17,7 +17,7 @@ var parsedRunbook = sync.OnceValue(func() []runbookEntry { return runbookEntries
 func searchAnchors(query string) string {
 	var anchors []string
 	for _, e := range bestEntries(parsedRunbook(), query) {
-		anchors = append(anchors, e.anchor())
+		anchors = append(anchors, docs.Anchor(e.heading))
 	}
 	return strings.Join(anchors, " ")
 }

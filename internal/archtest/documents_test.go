@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/holdfast/holdfast/docs"
 )
 
 // generated lists the generated documents, which other tests keep up to date.
@@ -22,7 +24,6 @@ var (
 	codeSpan   = regexp.MustCompile("`[^`]+`")
 	goFile     = regexp.MustCompile(`\b(?:[a-z]+/)+\w+\.go\b`)
 	heading    = regexp.MustCompile(`(?m)^#+ (.+)$`)
-	notInSlug  = regexp.MustCompile(`[^\pL\pN _-]`)
 	link       = regexp.MustCompile(`\]\(([^)#:\s]*)(?:#([^):\s]+))?\)`)
 	quotation  = regexp.MustCompile(`"([^"]+)"`)
 	runPattern = regexp.MustCompile("-run '?([^' `]+)")
@@ -78,7 +79,7 @@ func checkLinks(root fs.FS, name, text string) (violations []string) {
 func hasAnchor(root fs.FS, file, anchor string) bool {
 	text, _ := fs.ReadFile(root, file) // a directory has no headings
 	return slices.ContainsFunc(heading.FindAllSubmatch(codeBlock.ReplaceAll(text, nil), -1), func(m [][]byte) bool {
-		return strings.ReplaceAll(notInSlug.ReplaceAllString(strings.ToLower(string(m[1])), ""), " ", "-") == anchor
+		return docs.Anchor(string(m[1])) == anchor
 	})
 }
 

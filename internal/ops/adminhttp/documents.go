@@ -11,7 +11,6 @@ import (
 	"path"
 	"strings"
 	"sync"
-	"unicode"
 
 	"github.com/yuin/goldmark"
 	"github.com/yuin/goldmark/ast"
@@ -128,7 +127,7 @@ func anchorHeadings(tree ast.Node, source []byte) (title, contents string) {
 		for _, t := range descendants[*ast.Text](heading) {
 			words.Write(t.Value(source))
 		}
-		id, label := anchor(words.String()), html.EscapeString(words.String())
+		id, label := docs.Anchor(words.String()), html.EscapeString(words.String())
 		if uses[id]++; uses[id] > 1 {
 			id = fmt.Sprint(id, "-", uses[id]-1)
 		}
@@ -140,17 +139,4 @@ func anchorHeadings(tree ast.Node, source []byte) (title, contents string) {
 		}
 	}
 	return title, items.String()
-}
-
-// anchor returns the link anchor that GitHub derives from a heading.
-func anchor(heading string) string {
-	return strings.Map(func(r rune) rune {
-		switch {
-		case r == ' ':
-			return '-'
-		case r == '-' || r == '_' || unicode.IsLetter(r) || unicode.IsDigit(r):
-			return unicode.ToLower(r)
-		}
-		return -1
-	}, heading)
 }
