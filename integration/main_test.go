@@ -2,8 +2,7 @@
 // processes. The remaining integration tests are in the subdirectories, one package per area.
 //
 // A test comment that starts with P1, P2 and so on names the guarantees in docs/consistency.md that
-// the test checks. By default, tests do short runs. HOLDFAST_FULL=1 selects full test runs, which
-// take longer and apply stricter limits. The -short flag skips the tests that start processes.
+// the test checks. docs/testing.md explains which tests run when.
 package integration_test
 
 import (

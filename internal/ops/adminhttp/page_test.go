@@ -12,7 +12,7 @@ import (
 )
 
 // The status page and every document refer only to URLs that the node serves, by relative paths.
-// Links to other sites are the exception. The page's behavior is tested in integration/operations.
+// Links to other sites are the exception. The page's behavior is tested in integration/deploy.
 func TestPagesAreSelfContained(t *testing.T) {
 	pages := []string{"/"}
 	_ = fs.WalkDir(docs.Documents, ".", func(file string, _ fs.DirEntry, _ error) error {

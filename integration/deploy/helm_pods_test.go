@@ -1,4 +1,4 @@
-package integration_test
+package deploy_test
 
 import (
 	"crypto/tls"

@@ -1,4 +1,4 @@
-package operations_test
+package deploy_test
 
 import (
 	"net/http"
@@ -73,9 +73,8 @@ func (p statusPage) waitText(selector string, parts ...string) {
 func TestStatusPageFollowsFailures(t *testing.T) {
 	t.Parallel()
 	const name = "<i>sessions</i>" // must not be parsed as HTML
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{
 		"--master-name", name + "," + testkit.MasterName, "--maxmemory", "64mb",
-		"--election-timeout", "1s", // the browser's startup must not cause a failover
 		"--session-policy", "web PREFIX sess: OWNER @json/user TOMBSTONE 60",
 	}})
 	master := c.Nodes[c.WaitMaster(harness.Timeout)]

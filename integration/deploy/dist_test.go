@@ -1,4 +1,4 @@
-package operations_test
+package deploy_test
 
 import (
 	"path/filepath"
@@ -43,6 +43,7 @@ func buildTwice(t *testing.T, script string) (dist string) {
 // package managers accept. A small file replaces the cross-compiled binary to keep the test fast.
 func TestPackagingIsReproducible(t *testing.T) {
 	t.Parallel()
+	testkit.Need(t, "dpkg-deb")
 	if !testkit.Sandbox(t) {
 		return
 	}
@@ -69,11 +70,9 @@ func TestPackagingIsReproducible(t *testing.T) {
 }
 
 // "make dist" produces identical artifacts, and their version is that of the commit. The two
-// platforms cover both operating systems and both architectures.
+// platforms cover both operating systems and both architectures. The test is not parallel, because
+// the compiler keeps all CPUs busy.
 func TestDistIsReproducible(t *testing.T) {
-	if !testkit.Full() {
-		t.Skip("compiles for two platforms; set HOLDFAST_FULL=1")
-	}
 	if !testkit.Sandbox(t) {
 		return
 	}

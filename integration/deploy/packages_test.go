@@ -1,4 +1,4 @@
-package operations_test
+package deploy_test
 
 import (
 	"os"
@@ -17,6 +17,10 @@ import (
 // leaves the data in place.
 func TestDebianPackageServes(t *testing.T) {
 	t.Parallel()
+	if os.Geteuid() != 0 {
+		testkit.Unavailable(t, "starting a process as another user requires root")
+	}
+	testkit.Need(t, "dpkg")
 	if !testkit.Sandbox(t) {
 		return
 	}

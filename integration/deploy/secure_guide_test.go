@@ -1,4 +1,4 @@
-package integration_test
+package deploy_test
 
 import (
 	"errors"
@@ -61,14 +61,15 @@ var tlsLibraries = harness.Pick(
 // through a master crash, a rotation of the certificates and the CA, and a handover.
 func TestSecureGuideWithDebianPackage(t *testing.T) {
 	t.Parallel()
-	if testing.Short() || os.Geteuid() != 0 {
-		t.Skip("starts processes as another user, which requires root")
+	if os.Geteuid() != 0 {
+		testkit.Unavailable(t, "starting processes as another user requires root")
 	}
+	testkit.Need(t, "dpkg", "curl", "openssl")
 	libraries := clientlib.Build(t, slices.DeleteFunc(clientlib.All(), func(l clientlib.Library) bool { return !slices.Contains(tlsLibraries, l.Name) }))
 	if !testkit.Sandbox(t) {
 		return
 	}
-	w := newWorkstation(t, addresses(guideBlocks(t, "2. ")[0]))
+	w := newWorkstation(t, harness.PeerHosts(guideBlocks(t, "2. ")[0]))
 	s := &clientlib.Scenario{T: t, System: followRecipe(t, w)}
 	defer s.CheckLosses()
 	application := w.login(t, deployment.Login{User: "app", Password: "app.password"}, deployment.Login{Password: "sentinel.password"})
@@ -96,9 +97,9 @@ func TestSecureGuideWithDebianPackage(t *testing.T) {
 	}
 	s.StartClients(t, libraries, s.System.Sentinels(), noCert)
 
-	s.RunStep(t, s.Crash)
+	s.Crash(t)
 	renewCertificates(t, s, w)
-	s.RunStep(t, s.HandOver)
+	s.HandOver(t)
 	s.Finish(t)
 	for _, c := range s.Clients {
 		s.CheckClient(t, c)

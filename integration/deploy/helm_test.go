@@ -1,4 +1,4 @@
-package integration_test
+package deploy_test
 
 import (
 	"bytes"
@@ -240,6 +240,7 @@ func TestHelmRestartsPodsOnlyForDirectives(t *testing.T) {
 // from that release, and ignores the same metrics when they come from another release.
 func TestHelmAlertsCoverOnlyTheirRelease(t *testing.T) {
 	t.Parallel()
+	testkit.Need(t, "promtool")
 	list := render(t, "sessions", optionalObjects)
 	const job = "holdfast/default/sessions"
 	if monitor := fmt.Sprint(decodeSpec[any](t, list.find(t, "ServiceMonitor"))); !strings.Contains(monitor, "replacement:"+job+" targetLabel:job") {

@@ -1,4 +1,4 @@
-package compat_test
+package deploy_test
 
 import (
 	"fmt"
@@ -75,6 +75,7 @@ func waitProxyReady(t testing.TB, addr string) {
 // get replies on it, even READONLY errors.
 func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
 	t.Parallel()
+	testkit.Need(t, "haproxy")
 	s := deployment.StartHoldfast(t)
 	stop := make(chan struct{})
 	var wait sync.WaitGroup

@@ -1,4 +1,4 @@
-package integration_test
+package deploy_test
 
 import (
 	"errors"
@@ -76,9 +76,6 @@ func TestHelmReleaseServesAnotherHost(t *testing.T) {
 // cluster. The maintenance Job then recovers the cluster from a remaining volume.
 func TestHelmReleaseRecoversFromLostMajority(t *testing.T) {
 	t.Parallel()
-	if !testkit.Full() {
-		t.Skip("runs only with HOLDFAST_FULL=1")
-	}
 	if !helmSandbox(t) {
 		return
 	}

@@ -1,4 +1,4 @@
-package operations_test
+package deploy_test
 
 import (
 	"bytes"
@@ -101,8 +101,9 @@ type containerSetup struct {
 func TestImagesServe(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
-		t.Skip("requires root to create files owned by other users")
+		testkit.Unavailable(t, "creating files owned by other users requires root")
 	}
+	testkit.Need(t, "buildah")
 	if !testkit.Sandbox(t) {
 		return
 	}
@@ -155,7 +156,7 @@ func (m *images) checkServes(image string) {
 		return cmp.Or(err, r.Err())
 	})
 	_ = c.Send("SHUTDOWN") // buildah does not forward signals
-	if code := p.WaitExit(10 * time.Second); code != 0 {
+	if code := p.WaitExit(harness.Timeout); code != 0 {
 		m.t.Errorf("container exited with code %d", code)
 	}
 }

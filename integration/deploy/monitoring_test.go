@@ -1,4 +1,4 @@
-package operations_test
+package deploy_test
 
 import (
 	"encoding/json"
@@ -25,6 +25,7 @@ var (
 // Each alert has a test case in which it fires and one in which it does not.
 func TestAlertRules(t *testing.T) {
 	t.Parallel()
+	testkit.Need(t, "promtool")
 	tests := filepath.Join(filepath.Dir(rulesFile), "rules_test.yaml")
 	shell(t, "promtool", "test", "rules", tests)
 	for _, config := range []string{"prometheus/prometheus.yaml", "cloudwatch/prometheus.yaml"} {
@@ -123,7 +124,8 @@ func (m monitor) alert(t testing.TB, name, peer string) error {
 // result, every metric used by a rule exists, and a dead master raises an alert.
 func TestPrometheusScrapesCluster(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{
+	testkit.Need(t, "prometheus")
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{
 		"--backup-to", t.TempDir(), "--session-policy", "web PREFIX sess: OWNER @json/user TOMBSTONE 60",
 	}})
 	m := startPrometheus(t, c)
