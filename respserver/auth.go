@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/aclapi"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -91,7 +92,7 @@ func (c *client) authenticate(name, password []byte) error {
 	c.runSegment() // earlier commands must run as the previous user and may change the ACL rules
 	users, user, hash := c.srv.users(), string(name), acl.Hash(string(password))
 	if !checkPassword(users, user, hash) {
-		c.srv.diag.aclLog.record(c, &aclDenial{reason: deniedLogin, object: c.current.call.Args[0], user: user, userExists: users.Find(user) != nil})
+		c.logDenial(aclapi.FailedLogin(user, users.Find(user) != nil, c.current.call.Args[0]))
 		c.delayAuthFailure()
 		now := c.srv.users()
 		// The user may have been replicated from the master during the delay.
@@ -106,6 +107,15 @@ func (c *client) authenticate(name, password []byte) error {
 	c.refreshUser() // the users may have changed again
 	c.applyLimits()
 	return nil
+}
+
+// logDenial records a denied command or login in ACL LOG.
+func (c *client) logDenial(d aclapi.Denial) {
+	where := aclapi.AtTopLevel
+	if c.tx != nil || c.inExec() {
+		where = aclapi.InMulti
+	}
+	c.ACL().Log.Add(c, where, d)
 }
 
 // dummyUser makes rejecting an unknown user take as long as rejecting a wrong password.

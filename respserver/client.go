@@ -1,14 +1,13 @@
 package respserver
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"runtime"
 	"runtime/debug"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/frontend/activity"
 	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/redis/acl"
@@ -30,7 +29,7 @@ type client struct {
 	out     clientconn.Output
 	pushes  pushes
 	state   localState
-	record  recorder
+	record  activity.Recorder
 	info    clientInfo // state visible to other goroutines
 
 	sess    session
@@ -49,8 +48,6 @@ type client struct {
 	disconnect   bool  // a misrouted client received READONLY and must be disconnected
 	authFailures uint8 // consecutive failed logins; see delayAuthFailure
 }
-
-var _ adminapi.Conn = (*client)(nil)
 
 // session holds the connection settings that RESET clears.
 type session struct {
@@ -85,18 +82,6 @@ func (c *client) User() string { return c.sess.identity.name }
 
 func (c *client) Secure() bool { return c.sock.Secure() }
 
-// CloseUnanswered closes the connection after the replies to earlier commands are sent.
-func (c *client) CloseUnanswered() { c.lc.closing = true }
-
-// Context implements adminapi.Conn.
-func (c *client) Context() context.Context { return c.lc.ctx }
-
-// KeepDuringHandover implements adminapi.Conn.
-func (c *client) KeepDuringHandover() (release func()) {
-	c.info.changingMembers.Store(true)
-	return func() { c.info.changingMembers.Store(false) }
-}
-
 func (c *client) selectDB(db int) {
 	c.sess.db = db
 	c.info.db.Store(int32(db))
@@ -127,7 +112,7 @@ func (c *client) reset() {
 // needs no password.
 func (c *client) applyLimits() {
 	c.sess.runtime = c.srv.runtimeConfig()
-	c.record.slowThreshold = c.sess.runtime.slowThreshold
+	c.record.Refresh()
 	c.sess.authorized = c.sess.authorized || isPasswordless(c.sess.identity.users)
 	c.info.authorized.Store(c.sess.authorized)
 	l := c.sess.runtime.Requests
@@ -195,7 +180,7 @@ func (c *client) handleReadError(err error) {
 		}
 		return
 	}
-	c.srv.stats.errors.count(broken)
+	c.srv.activity.CountError(broken)
 	c.replies.mu.Lock()
 	defer c.replies.mu.Unlock()
 	c.replies.write(resp.Err(broken), false)
@@ -220,8 +205,7 @@ func (c *client) runPipeline(cmds []resp.Command) error {
 	}
 	c.runSegment()
 	c.pushes.sendInvalidations()
-	c.srv.stats.commands.Add(c.record.executed)
-	c.record.executed = 0
+	c.record.EndPipeline()
 	if c.replies.err != nil {
 		return c.replies.err
 	}
@@ -256,7 +240,7 @@ func (s *Server) handlePanic(id int64, l *lifecycle, p any) {
 	if p == nil {
 		return
 	}
-	s.stats.panics.Add(1)
+	s.activity.Count.Panics.Add(1)
 	s.cfg.Log.Error("panic while serving a client", "client", id, "panic", redactPanic(p), "stack", string(debug.Stack()))
 	l.close()
 }

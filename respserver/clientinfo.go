@@ -1,9 +1,13 @@
 package respserver
 
 import (
+	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/clientapi"
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
@@ -71,4 +75,79 @@ func (k *clientInfo) inTransaction() bool { return k.tx.multi.Load() >= 0 || k.t
 func (k *clientInfo) inHandshake() bool {
 	e := k.last.Load()
 	return e != nil && e.spec.ACL().In("connection")
+}
+
+func (k *clientInfo) class() clientapi.Class {
+	if k.psync.Load() != nil {
+		return clientapi.ClassReplica
+	}
+	if k.subscribed() {
+		return clientapi.ClassPubSub
+	}
+	return clientapi.ClassNormal
+}
+
+func (s *Server) secondsSince(since int64) int64 {
+	return (s.tick.Load() - since) * int64(clientconn.TickPeriod) / int64(time.Second)
+}
+
+// describe returns c's CLIENT LIST line. u is the client's memory usage, and buffered is
+// the size of its unflushed replies. It may be called from any goroutine.
+func (c *client) describe(u usage, buffered int) string {
+	last := "NULL"
+	if e := c.info.last.Load(); e != nil {
+		last = e.name
+	}
+	attrs := c.info.attrs()
+	chunks, pending := c.out.Queued()
+	events := "r" // always readable; writable only while output is pending
+	if pending > 0 {
+		events = "rw"
+	}
+	redir := int64(-1) // ID of the client that receives the invalidations; 0 if not redirected
+	options, broken, tracks := c.srv.tracking.Tracking(c.id)
+	if tracks {
+		redir = options.Redirect
+	}
+	flags := flagLetters([]flagLetter{
+		{c.info.monitors.Load() != nil, 'O'},
+		{c.info.psync.Load() != nil, 'S'},
+		{c.info.subscribed(), 'P'},
+		{c.info.tx.multi.Load() >= 0, 'x'},
+		{c.lc.is(stateBlocked) && c.info.psync.Load() == nil, 'b'},
+		{tracks, 't'},
+		{broken, 'R'},
+		{options.Broadcast, 'B'},
+		{c.lc.is(stateClosing), 'c'},
+		{c.sock.IsUnix(), 'U'},
+		{c.info.readOnly.Load(), 'r'},
+		{attrs.noEvict, 'e'},
+		{attrs.noTouch, 'T'},
+	})
+	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d "+
+		"qbuf=%d qbuf-free=%d argv-mem=%d multi-mem=%d rbs=0 rbp=0 obl=%d oll=%d omem=%d tot-mem=%d events=%s cmd=%s user=%s "+
+		"redir=%d resp=%d lib-name=%s lib-ver=%s\n",
+		c.id, c.sock.RemoteAddr(), c.sock.LocalAddr(), c.sock.Descriptor(), attrs.name,
+		c.srv.secondsSince(c.lc.created), c.srv.secondsSince(c.lc.lastActive.Load()), flags,
+		c.info.db.Load(), c.info.subs[pubsub.ToChannel].Load(), c.info.subs[pubsub.ToPattern].Load(), c.info.subs[pubsub.ToShard].Load(), c.info.tx.multi.Load(),
+		u.Query, u.Free, u.Args, c.info.tx.queued.Load(), buffered, chunks, pending, u.memory+int64(buffered)+pending,
+		events, last, c.info.login.Load().name, redir, c.info.proto.Load(), attrs.libName, attrs.libVer)
+}
+
+type flagLetter struct {
+	on     bool
+	letter byte
+}
+
+func flagLetters(all []flagLetter) string {
+	var shown []byte
+	for _, f := range all {
+		if f.on {
+			shown = append(shown, f.letter)
+		}
+	}
+	if len(shown) == 0 {
+		return "N"
+	}
+	return string(shown)
 }

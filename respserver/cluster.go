@@ -25,12 +25,12 @@ func checkSlot(c *client, e *entry, args [][]byte) error {
 		return nil
 	}
 	slot, err := c.slot(e, args)
-	if err != nil || slot == command.NoSlot || c.state.role.actsAsMaster() && !c.seg.inDoubt || c.replicaMayServe(e) {
+	if err != nil || slot == command.NoSlot || c.state.role.ActsAsMaster() && !c.seg.inDoubt || c.replicaMayServe(e) {
 		return err
 	}
 	c.runSegment() // finish earlier commands first, because finding the master may block
 	err = c.movedError(slot)
-	if c.state.role = c.srv.cfg.Roles.Role(); c.state.role.actsAsMaster() {
+	if c.state.role = c.srv.cfg.Roles.Role(); c.state.role.ActsAsMaster() {
 		return nil // this node became master in the meantime
 	}
 	return err

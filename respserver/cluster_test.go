@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -88,7 +89,7 @@ const (
 // READONLY. Other clients are never redirected.
 func TestReplicaRedirectsClusterClients(t *testing.T) {
 	clients, others, shard := startCluster(t)
-	clients.node.setRole(respserver.Role{LinkUp: true})
+	clients.node.setRole(topology.Role{LinkUp: true})
 	runExchanges(t, clients.dial(t), []exchange{
 		{"GET foo", movedFoo},
 		{"SET foo 1", movedFoo},
@@ -121,7 +122,7 @@ func TestReplicaRedirectsClusterClients(t *testing.T) {
 	})
 	shard.moveTo("")
 	clients.dial(t).want("GET foo", "!CLUSTERDOWN The cluster is down")
-	clients.node.setRole(respserver.Role{Forward: true})
+	clients.node.setRole(topology.Role{Forward: true})
 	if before := shard.calls.Load(); clients.dial(t).do("SET foo 1") != "OK" || shard.calls.Load() != before {
 		t.Error("a forwarding node redirected a client")
 	}
@@ -130,8 +131,8 @@ func TestReplicaRedirectsClusterClients(t *testing.T) {
 // P8: A command sent during an election waits for the result and is served if this node wins.
 func TestClusterClientsWaitForTheNextMaster(t *testing.T) {
 	clients, _, shard := startCluster(t)
-	shard.onCall = func() { clients.node.setRole(respserver.Role{Master: true}) }
-	clients.node.setRole(respserver.Role{})
+	shard.onCall = func() { clients.node.setRole(topology.Role{Master: true}) }
+	clients.node.setRole(topology.Role{})
 	p := clients.dial(t)
 	p.send("GET foo", "SET foo 1", "GET foo")
 	p.wantAll("null", "OK", "1")
@@ -246,7 +247,7 @@ func TestClusterClientsStayConnectedOnStepDown(t *testing.T) {
 	clients.CloseClients()
 	blocked.wantAll("OK")
 	blocked.wantClosed()
-	clients.node.setRole(respserver.Role{LinkUp: true})
+	clients.node.setRole(topology.Role{LinkUp: true})
 	stays.want("GET foo", movedFoo)
 }
 
@@ -254,7 +255,7 @@ func TestClusterClientsStayConnectedOnStepDown(t *testing.T) {
 // commands. Libraries switch to the new master shortly after the first MOVED.
 func TestClusterClientsAreRedirectedBeforeShutdown(t *testing.T) {
 	clients, _, _ := startCluster(t)
-	clients.node.setRole(respserver.Role{LinkUp: true})
+	clients.node.setRole(topology.Role{LinkUp: true})
 	p := clients.dial(t)
 	p.want("GET foo", movedFoo) // ensure that the client is connected before the drain starts
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
@@ -310,7 +311,7 @@ func TestClusterClientsDoNotBlockOnFormerMaster(t *testing.T) {
 	w.loop.Hold()
 	p.send("BLPOP k 0")
 	w.awaitHeld(t, 1)
-	w.role.Store(&respserver.Role{})
+	w.role.Store(&topology.Role{})
 	w.CloseClients()
 	w.loop.Release()
 	p.wantClosed()

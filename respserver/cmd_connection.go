@@ -11,8 +11,7 @@ import (
 
 const selectName = "select"
 
-func ping(conn command.Conn, args [][]byte) resp.Value {
-	c := conn.(*client)
+func ping(c *client, args [][]byte) resp.Value {
 	switch {
 	case len(args) > 2:
 		return resp.Err(resp.Arity("ping"))
@@ -43,17 +42,16 @@ func pingInScript(_ *store.Reader, args [][]byte) resp.Value {
 // bulkCopy returns a bulk reply that holds a copy of b and can thus outlive the pipeline's buffer.
 func bulkCopy(b []byte) resp.Value { return resp.BulkString(string(b)) }
 
-func echo(_ command.Conn, args [][]byte) resp.Value { return bulkCopy(args[1]) }
+func echo(_ *client, args [][]byte) resp.Value { return bulkCopy(args[1]) }
 
-func quit(conn command.Conn, _ [][]byte) resp.Value {
-	conn.CloseUnanswered()
+func quit(c *client, _ [][]byte) resp.Value {
+	c.CloseUnanswered()
 	return resp.OK
 }
 
 // resetConn implements RESET. It replies even after CLIENT REPLY OFF, because RESET turns replies
 // back on.
-func resetConn(conn command.Conn, _ [][]byte) resp.Value {
-	c := conn.(*client)
+func resetConn(c *client, _ [][]byte) resp.Value {
 	c.runSegment()
 	reply, silent := resp.Simple("RESET"), c.sess.muted == muteOn
 	c.reset()
@@ -75,8 +73,7 @@ func parseDB(arg []byte, databases int) (int, error) {
 	return int(n), nil
 }
 
-func selectCommand(conn command.Conn, args [][]byte) resp.Value {
-	c := conn.(*client)
+func selectCommand(c *client, args [][]byte) resp.Value {
 	db, err := parseDB(args[1], c.srv.runtimeConfig().Databases)
 	if err != nil {
 		return resp.Err(err)
@@ -95,8 +92,7 @@ func selectInScript(r *store.Reader, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-func auth(conn command.Conn, args [][]byte) resp.Value {
-	c := conn.(*client)
+func auth(c *client, args [][]byte) resp.Value {
 	if len(args) > 3 {
 		return resp.Err(resp.ErrSyntax)
 	}
@@ -151,8 +147,7 @@ func parseHello(args [][]byte) (helloArgs, error) {
 
 // hello implements HELLO, which replies in the newly selected protocol. It runs the pending segment
 // first, because earlier replies must use the old protocol.
-func hello(conn command.Conn, args [][]byte) resp.Value {
-	c := conn.(*client)
+func hello(c *client, args [][]byte) resp.Value {
 	c.runSegment()
 	g, err := parseHello(args)
 	if err != nil {
@@ -178,16 +173,6 @@ func hello(conn command.Conn, args [][]byte) resp.Value {
 	return helloReply(c)
 }
 
-func (c *client) mode() string {
-	switch {
-	case c.srv.cfg.Sentinel:
-		return "sentinel"
-	case c.cluster:
-		return "cluster"
-	}
-	return "standalone"
-}
-
 // helloReply builds the reply to HELLO. The Sentinel port omits the role field.
 func helloReply(c *client) resp.Value {
 	reply := []resp.Value{
@@ -195,11 +180,11 @@ func helloReply(c *client) resp.Value {
 		resp.BulkString("version"), resp.BulkString(c.srv.cfg.Identity.RedisVersion),
 		resp.BulkString("proto"), resp.Int(int64(c.replies.proto)),
 		resp.BulkString("id"), resp.Int(c.id),
-		resp.BulkString("mode"), resp.BulkString(c.mode()),
+		resp.BulkString("mode"), resp.BulkString(c.Mode()),
 	}
 	if !c.srv.cfg.Sentinel {
 		role := "replica"
-		if r, _, _ := c.state.reportedRole(); r.Master {
+		if r, _, _ := c.ReportedRole(); r.Master {
 			role = "master"
 		}
 		reply = append(reply, resp.BulkString("role"), resp.BulkString(role))
@@ -230,7 +215,7 @@ func ConnectionSpecs() []*command.Spec {
 	helloSpec.Syntax = "[protover [AUTH username password] [SETNAME clientname]]"
 	helloSpec.Summary = "Negotiates the protocol version and returns server information."
 	helloSpec.Secret = func(args [][]byte, i int) bool {
-		return isKeyword(args[i-1], "AUTH") || i > 2 && isKeyword(args[i-2], "AUTH")
+		return command.IsKeyword(args[i-1], "AUTH") || i > 2 && command.IsKeyword(args[i-2], "AUTH")
 	}
 	selectSpec := connectionSpec(selectName, 2, command.FlagLoading|command.FlagStale|fast, "1.0.0", selectCommand)
 	selectSpec.Do.InScript = selectInScript

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -66,7 +67,7 @@ func TestMessagesAreDeliveredDuringWait(t *testing.T) {
 func TestSubscribeIsRejectedWhileLoading(t *testing.T) {
 	w := startFullStack(t)
 	p := w.dial(t)
-	w.role.Store(&respserver.Role{Loading: true})
+	w.role.Store(&topology.Role{Loading: true})
 	p.send("CLIENT REPLY ON", "SUBSCRIBE a", "CLIENT REPLY ON")
 	p.wantAll("OK", "!LOADING Redis is loading the dataset in memory")
 	p.wantClosed()

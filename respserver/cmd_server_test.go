@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -16,7 +18,7 @@ import (
 func (n *fakeNode) twoReplicas(acked uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.mu.replicas = []respserver.ReplicaState{
+	n.mu.replicas = []topology.ReplicaState{
 		{Host: "10.0.0.2", Port: 6379, Acked: acked, Up: true},
 		{Host: "10.0.0.3", Port: 6380, Acked: 0, Lag: 1, Up: true},
 		{Host: "10.0.0.4", Port: 6381, Acked: acked, Up: false},
@@ -50,15 +52,15 @@ func TestMasterIsConfirmed(t *testing.T) {
 		t.Errorf("INFO replication: %s", got)
 	}
 
-	r.node.setRole(respserver.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true})
+	r.node.setRole(topology.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true})
 	p.want("ROLE", "[slave 10.0.0.1 :6380 connected :7]")
 	p.want("HELLO", hello("replica"))
 	if got := p.do("INFO replication"); !strings.Contains(got, "role:slave\r\nmaster_host:10.0.0.1\r\nmaster_port:6380\r\nmaster_link_status:up\r\n") {
 		t.Errorf("INFO replication: %s", got)
 	}
-	r.node.setRole(respserver.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true, Loading: true})
+	r.node.setRole(topology.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true, Loading: true})
 	p.want("ROLE", "[slave 10.0.0.1 :6380 sync :7]")
-	r.node.setRole(respserver.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true, MasterValidUntil: time.Nanosecond})
+	r.node.setRole(topology.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true, MasterValidUntil: time.Nanosecond})
 	p.want("ROLE", "[slave  :0 connect :7]") // the master's address is too old to report
 	if got := p.do("INFO replication"); !strings.Contains(got, "master_host:\r\nmaster_port:0\r\nmaster_link_status:down\r\n") {
 		t.Errorf("INFO replication: %s", got)
@@ -132,7 +134,7 @@ func TestWait(t *testing.T) {
 	eventually(t, "the connection is blocked", func() bool { return r.Stats().Blocked == 1 })
 	r.node.twoReplicas(r.node.Index())
 	p.wantAll(":1", "PONG")
-	r.node.setRole(respserver.Role{LinkUp: true})
+	r.node.setRole(topology.Role{LinkUp: true})
 	if got := p.do("WAIT 1 0"); !strings.HasPrefix(got, "!ERR WAIT cannot be used with replica instances.") {
 		t.Error(got)
 	}
@@ -222,7 +224,7 @@ func TestShutdown(t *testing.T) {
 	p.wantClosed()
 	r.node.mu.Lock()
 	defer r.node.mu.Unlock()
-	want := []respserver.ShutdownMode{{Abort: true}, {NoSave: true, Now: true, Force: true}}
+	want := []nodeapi.ShutdownMode{{Abort: true}, {NoSave: true, Now: true, Force: true}}
 	if !slices.Equal(r.node.mu.shutdown, want) {
 		t.Errorf("the node got %+v", r.node.mu.shutdown)
 	}

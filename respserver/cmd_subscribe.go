@@ -1,7 +1,10 @@
 package respserver
 
 import (
+	"context"
+
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/infoapi"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
@@ -62,8 +65,7 @@ func (p *pushes) deliver(s *pubsub.Subscriber, spare []pubsub.Message) []pubsub.
 
 // subscribe subscribes to the given channels or patterns and confirms each one. Messages that the
 // node applied before the call are not delivered.
-func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
-	c := conn.(*client)
+func (k *topicKind) subscribe(c *client, args [][]byte) resp.Value {
 	switch {
 	case k.Kind == pubsub.ToShard && c.inExec():
 		return resp.Err(resp.ErrShardInExec)
@@ -91,8 +93,7 @@ func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
 // unsubscribe sends one confirmation per named channel, whether or not the client was subscribed to
 // it. Without arguments, it removes all subscriptions of kind k; if there were none, it still sends
 // one confirmation.
-func (k *topicKind) unsubscribe(conn command.Conn, args [][]byte) resp.Value {
-	c := conn.(*client)
+func (k *topicKind) unsubscribe(c *client, args [][]byte) resp.Value {
 	names := args[1:]
 	if !c.syncMessages() {
 		return errInDoubtReply
@@ -159,8 +160,8 @@ func (p *pushes) unsubscribeAll() {
 }
 
 func subscribeSpec(name string, arity int, do handler, complexity string) *command.Spec {
-	const flags = command.FlagPubSub | command.FlagNoScript | command.FlagSubscribed | flagsAnytime
-	s := serverSpec(name, arity, flags, "2.0.0", do)
+	const flags = command.FlagPubSub | command.FlagNoScript | command.FlagSubscribed | command.FlagsAnytime
+	s := command.LocalSpec(name, arity, flags, "2.0.0", do)
 	s.Group, s.Complexity = "pubsub", complexity
 	return s
 }
@@ -174,11 +175,49 @@ func SubscribeSpecs() []*command.Spec {
 	psubscribe := subscribeSpec("psubscribe", -2, patterns.subscribe, "O(N) in the number of patterns")
 	psubscribe.Channels = command.ChannelPatterns
 	return []*command.Spec{
-		withDocs(subscribe, "channel [channel ...]", "Subscribes to channels."),
-		withDocs(subscribeSpec("unsubscribe", -1, channels.unsubscribe, "O(N) in the number of channels"),
+		subscribe.WithDocs("channel [channel ...]", "Subscribes to channels."),
+		subscribeSpec("unsubscribe", -1, channels.unsubscribe, "O(N) in the number of channels").WithDocs(
 			"[channel [channel ...]]", "Unsubscribes from the given channels, or from all of them."),
-		withDocs(psubscribe, "pattern [pattern ...]", "Subscribes to the channels that match the given patterns."),
-		withDocs(subscribeSpec("punsubscribe", -1, patterns.unsubscribe, "O(N) in the number of patterns"),
+		psubscribe.WithDocs("pattern [pattern ...]", "Subscribes to the channels that match the given patterns."),
+		subscribeSpec("punsubscribe", -1, patterns.unsubscribe, "O(N) in the number of patterns").WithDocs(
 			"[pattern [pattern ...]]", "Unsubscribes from the given patterns, or from all of them."),
+	}
+}
+
+// publishReply converts a publish command's result, which is a message sequence number, into the
+// number of local receivers. Other replies are returned unchanged. A publisher that is also
+// subscribed receives the message before the reply.
+func (c *client) publishReply(q *call, reply resp.Value) resp.Value {
+	if !q.Spec.Publishes() || reply.Kind() != resp.KindInt {
+		return reply
+	}
+	receivers := 0
+	known := c.state.wait(func(ctx context.Context) (err error) {
+		receivers, err = c.srv.cfg.Messages.Receivers(ctx, uint64(reply.Int64()))
+		return err
+	})
+	if !known || c.pushes.sub != nil && !c.syncMessages() {
+		return errInDoubtReply
+	}
+	return resp.Int(int64(receivers))
+}
+
+// PubSubSpecs returns the Pub/Sub commands that the Sentinel port lacks: PUBSUB, SSUBSCRIBE and
+// SUNSUBSCRIBE. They require Config.Hub.
+func PubSubSpecs() []*command.Spec {
+	shards := &topicKinds[pubsub.ToShard]
+	shard := func(name string, arity int, do handler) *command.Spec {
+		s := subscribeSpec(name, arity, do, "O(N) in the number of channels")
+		s.Since = "7.0.0"
+		s.Keys = []command.Keys{{Flags: command.KeyNotKey, First: 1, Last: -1, Step: 1}}
+		return s
+	}
+	subscribe := shard("ssubscribe", -2, shards.subscribe)
+	subscribe.Channels = command.ManyChannels
+	return []*command.Spec{
+		infoapi.PubSubSpec(),
+		subscribe.WithDocs("shardchannel [shardchannel ...]", "Subscribes to shard channels."),
+		shard("sunsubscribe", -1, shards.unsubscribe).WithDocs(
+			"[shardchannel [shardchannel ...]]", "Unsubscribes from the given shard channels, or from all of them."),
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/infoapi"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
@@ -37,8 +38,8 @@ func startSentinelPort(t *testing.T, changes ...func(*respserver.Config)) (*test
 
 type sentinelInfo struct{}
 
-func (sentinelInfo) Info() respserver.Info {
-	return respserver.Info{Sentinel: func(bool) string { return "# Sentinel\r\nsentinel_masters:1\r\n" }}
+func (sentinelInfo) Info() infoapi.Info {
+	return infoapi.Info{Sentinel: func(bool) string { return "# Sentinel\r\nsentinel_masters:1\r\n" }}
 }
 
 // A subscribed RESP2 client receives messages as arrays and may send only commands whose replies

@@ -6,21 +6,22 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
 )
 
 func waitSpecs() []*command.Spec {
 	base := func(name string, arity int, since string, do handler) *command.Spec {
-		s := serverSpec(name, arity, 0, since, do)
+		s := command.LocalSpec(name, arity, 0, since, do)
 		s.Group = "generic"
 		s.Tips = []string{"request_policy:all_shards", "response_policy:agg_min"}
 		return s
 	}
-	replicas := withDocs(base("wait", 3, "3.0.0", waitCommand), "numreplicas timeout",
+	replicas := base("wait", 3, "3.0.0", waitCommand).WithDocs("numreplicas timeout",
 		"Blocks until replicas have acknowledged the connection's writes.")
 	replicas.Do.InScript = waitInScript
-	logs := withDocs(base("waitaof", 4, "7.2.0", waitAOF), "numlocal numreplicas timeout",
+	logs := base("waitaof", 4, "7.2.0", waitAOF).WithDocs("numlocal numreplicas timeout",
 		"Blocks until the connection's writes are on disk locally and on replicas.")
 	logs.Newer = true
 	logs.Flags |= command.FlagNoScript | command.FlagDurable
@@ -40,22 +41,9 @@ func nextPoll(interval, waited time.Duration) time.Duration {
 	return min(2*interval, max(waitPoll, waited/pollDelayDivisor), maxPollInterval)
 }
 
-// parseTimeout parses a timeout in milliseconds. Zero means no timeout.
-func parseTimeout(arg []byte) (time.Duration, error) {
-	ms, err := resp.ParseInt(arg)
-	switch {
-	case err != nil || ms > int64(1<<62/time.Millisecond):
-		return 0, resp.ErrTimeout
-	case ms < 0:
-		return 0, resp.ErrTimeoutSign
-	}
-	return time.Duration(ms) * time.Millisecond, nil
-}
-
 // waitCommand implements WAIT. All of the connection's writes have already completed, so it is
 // enough to wait for replicas to acknowledge the node's applied index.
-func waitCommand(conn command.Conn, args [][]byte) resp.Value {
-	c := conn.(*client)
+func waitCommand(c *client, args [][]byte) resp.Value {
 	want, err := resp.ParseInt(args[1])
 	if err != nil {
 		return resp.Err(err)
@@ -71,7 +59,7 @@ func waitCommand(conn command.Conn, args [][]byte) resp.Value {
 // because every node must compute the same reply.
 func waitInScript(_ *store.Reader, args [][]byte) resp.Value {
 	_, errCount := resp.ParseInt(args[1])
-	_, errTimeout := parseTimeout(args[2])
+	_, errTimeout := resp.ParseTimeout(args[2])
 	if err := cmp.Or(errCount, errTimeout); err != nil {
 		return resp.Err(err)
 	}
@@ -79,8 +67,7 @@ func waitInScript(_ *store.Reader, args [][]byte) resp.Value {
 }
 
 // waitAOF implements WAITAOF. Every acknowledgment, including the local one, implies an fsync.
-func waitAOF(conn command.Conn, args [][]byte) resp.Value {
-	c := conn.(*client)
+func waitAOF(c *client, args [][]byte) resp.Value {
 	local, err := resp.ParseInt(args[1])
 	if err != nil {
 		return resp.Err(err)
@@ -103,10 +90,8 @@ func waitAOF(conn command.Conn, args [][]byte) resp.Value {
 }
 
 // writtenIndex returns a log index that covers all of a client's completed writes.
-func (s *Server) writtenIndex(role *Role) (index uint64) {
-	if s.cfg.Replication != nil {
-		index = s.cfg.Replication.Index()
-	}
+func (s *Server) writtenIndex(role *topology.Role) (index uint64) {
+	index = s.cfg.Replication.Index()
 	if role.Forward {
 		index = max(index, s.cfg.Forwarder.Written())
 	}
@@ -115,7 +100,7 @@ func (s *Server) writtenIndex(role *Role) (index uint64) {
 
 // ackCount returns the number of replicas whose log has reached the given index. A forwarding node
 // queries the master and returns 0 if the query fails.
-func (s *Server) ackCount(ctx context.Context, role *Role, index uint64) (n int64) {
+func (s *Server) ackCount(ctx context.Context, role *topology.Role, index uint64) (n int64) {
 	if role.Forward {
 		n, err := s.cfg.Forwarder.Acknowledged(ctx, index)
 		if err != nil {
@@ -123,7 +108,7 @@ func (s *Server) ackCount(ctx context.Context, role *Role, index uint64) (n int6
 		}
 		return n
 	}
-	for _, p := range s.replicas() {
+	for _, p := range topology.Reachable(s.cfg.Replication) {
 		if p.Acked >= index {
 			n++
 		}
@@ -132,11 +117,11 @@ func (s *Server) ackCount(ctx context.Context, role *Role, index uint64) (n int6
 }
 
 func waitFor(c *client, want int64, timeout []byte, notMaster error) (n int64, rejection error) {
-	d, err := parseTimeout(timeout)
+	d, err := resp.ParseTimeout(timeout)
 	switch {
 	case err != nil:
 		return 0, err
-	case !c.state.role.actsAsMaster():
+	case !c.state.role.ActsAsMaster():
 		return 0, notMaster
 	}
 	return awaitReplicas(c, want, d)

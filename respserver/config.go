@@ -2,19 +2,26 @@ package respserver
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/aclapi"
+	"github.com/holdfast/holdfast/internal/frontend/blocking"
 	"github.com/holdfast/holdfast/internal/frontend/clientconn"
+	"github.com/holdfast/holdfast/internal/frontend/infoapi"
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/primacy"
 )
 
@@ -26,7 +33,7 @@ type Config struct {
 	// Renamed lists the commands that are renamed or disabled.
 	Renamed []config.Rename
 	// Identity describes the node in INFO and HELLO.
-	Identity Identity
+	Identity infoapi.Identity
 	// Sentinel is true for the Sentinel port.
 	Sentinel bool
 	// LocalReads disables leadership confirmation for reads. It corresponds to read-mode "local".
@@ -41,31 +48,29 @@ type Config struct {
 	ReadBarrier Confirmer
 	Forwarder   Forwarder // required if Role.Forward can be set
 	Data        Data
-	Roles       Roles
-	Replication Replication
+	Roles       topology.Roles
+	Replication topology.Replication
 	Shard       Shard // required by ServeCluster
-	Persist     Persister
-	Settings    Settings
-	Users       Users    // if nil, Runtime.Users is used
-	UserFile    UserFile // nil if there is no ACL file
-	Joiner      Joiner
+	Persist     nodeapi.Persister
+	Settings    nodeapi.Settings
+	Users       Users           // if nil, Runtime.Users is used
+	UserFile    aclapi.UserFile // nil if there is no ACL file
+	Joiner      nodeapi.Joiner
 	Upstream    *psyncserver.Server // serves Redis replicas; may be nil
-	Info        InfoSource
+	Info        infoapi.Source
 	Hub         *pubsub.Hub // required for SUBSCRIBE
 	Messages    Messages    // required for PUBLISH; nil if Hub's messages do not come from the log
-	// Tracking is the table that an Invalidator updates. If nil, the server creates its own table,
-	// which receives no updates.
+	// Tracking is the table that a notify.Invalidator updates. If nil, the server creates its own
+	// table, which receives no updates.
 	Tracking *tracking.Table
 	// Latency holds the events that LATENCY reports. If nil, only command events are recorded. The
 	// server sets the threshold.
 	Latency *latency.Events
 
-	// Shutdown is called once for each SHUTDOWN command. If it returns nil, the connection closes
-	// without a reply, except after SHUTDOWN ABORT.
-	Shutdown func(mode ShutdownMode) error
+	Shutdown func(mode nodeapi.ShutdownMode) error // see nodeapi.Config
 
 	// Waiters tracks blocked commands such as BLPOP. If it is nil, such commands never block.
-	Waiters *Waiters
+	Waiters *blocking.Waiters
 
 	// Primacy returns the cluster's primacy state. It is called for every write and must be
 	// cheap. If it is nil, the cluster has no peer.
@@ -112,19 +117,6 @@ type Config struct {
 	Log   *slog.Logger // nil disables logging
 }
 
-// Identity holds node information that does not change at runtime.
-type Identity struct {
-	Version      string
-	RedisVersion string // emulated Redis version
-	RunID        string // 40 hex digits
-	NodeID       string
-	Port         int
-	ClusterPort  int // port for Redis Cluster clients
-	ConfigFile   string
-	Supervised   string // process supervisor; empty if there is none
-	Ephemeral    bool   // the node persists nothing
-}
-
 // RuntimeConfig holds the parameters that can change while the server runs.
 type RuntimeConfig struct {
 	// Users is used if Config.Users is nil. If both are nil, there is only a passwordless default
@@ -157,8 +149,7 @@ type RuntimeConfig struct {
 	// ReplicaPriority is reported by INFO as slave_priority.
 	ReplicaPriority int
 	// Diagnostics configures SLOWLOG, LATENCY and MONITOR.
-	Diagnostics   config.Monitoring
-	slowThreshold time.Duration // derived from Diagnostics
+	Diagnostics config.Monitoring
 }
 
 const (
@@ -189,10 +180,65 @@ func (t RuntimeConfig) withDefaults() RuntimeConfig {
 	if t.Users == nil {
 		t.Users = acl.NewUsers(acl.Default())
 	}
-	t.slowThreshold = minSlowThreshold(&t.Diagnostics)
 	redis := resp.DefaultLimits()
 	t.Requests.MaxBulk = cmp.Or(t.Requests.MaxBulk, redis.MaxBulk)
 	t.Requests.MaxArgs = cmp.Or(t.Requests.MaxArgs, redis.MaxArgs)
 	t.Requests.MaxQuery = cmp.Or(t.Requests.MaxQuery, redis.MaxQuery)
 	return t
+}
+
+// Submitter submits batches to the log. It must complete every request of a batch exactly once,
+// within its own timeout.
+type Submitter interface {
+	Submit(b *command.Batch)
+}
+
+// Confirmer confirms that the node is still the master.
+type Confirmer interface {
+	// Confirm returns nil if the node was the established master at some point after the call
+	// started.
+	Confirm(ctx context.Context) error
+}
+
+// Forwarder supports WAIT and WATCH on a node that forwards commands to the master.
+type Forwarder interface {
+	// Written returns a log index that covers all forwarded commands completed so far.
+	Written() uint64
+	// Versions returns the master's versions of the given keys, for WATCH.
+	Versions(ctx context.Context, db int, keys [][]byte) ([]uint64, error)
+	// Acknowledged returns how many replicas have acknowledged the given index to the master.
+	Acknowledged(ctx context.Context, index uint64) (int64, error)
+}
+
+// Data provides access to the node's state.
+type Data interface {
+	// View runs fn at the current read time with database db selected and returns the expired keys
+	// that fn encountered. It may call fn twice and may wait for other clients' expensive reads.
+	View(db int, fn func(r *store.Reader)) []store.ExpiredKey
+	// ViewFrozen runs fn with a frozen view of the current state. It may wait for other such calls.
+	ViewFrozen(fn func(view *store.Frozen))
+	// Time returns the cluster time in milliseconds, or the wall clock time if the cluster time is
+	// not known yet.
+	Time() int64
+	// Freeze returns a frozen view of the current state, which the caller must release.
+	Freeze() *store.Frozen
+	// Expire returns nil once the deletion of the keys is committed and applied locally.
+	Expire(ctx context.Context, expired []store.ExpiredKey) error
+}
+
+// Users provides the ACL users.
+type Users interface {
+	// Users returns the current user set. Each change produces a new set, which must be visible
+	// before this node answers the command that made the change. Users is called for every command
+	// and must be a single atomic load.
+	Users() *acl.Users
+}
+
+// Messages delivers published messages from the log to local subscribers.
+type Messages interface {
+	// Settle returns nil once subscribers have received all messages applied before the call.
+	Settle(ctx context.Context) error
+	// Receivers returns the number of local subscriptions that received the message with the given
+	// sequence number. The message must already be applied locally.
+	Receivers(ctx context.Context, number uint64) (int, error)
 }

@@ -36,7 +36,11 @@ func (c *client) handle(args [][]byte) {
 	if !c.checkArgs(&s) {
 		return
 	}
-	c.record.monitorEarly(&s.call)
+	// MONITOR shows scripts and blocking commands before they run, and others afterward.
+	if c.record.Monitored() && (e.spec.Do.Wait != nil || e.spec.Has(command.FlagSkipMonitor)) {
+		c.record.Monitor(e.stats, &s.call.Call)
+		s.call.monitored = true
+	}
 	c.route(&s)
 }
 
@@ -44,10 +48,10 @@ func (c *client) handle(args [][]byte) {
 // name or argument count is wrong. Clients usually repeat their previous command, so that entry is
 // tried first.
 func (c *client) lookup(args [][]byte) (*entry, error) {
-	if e := c.info.last.Load(); e != nil && c.srv.renames == nil && e.spec.Matches(args) {
+	if e := c.info.last.Load(); e != nil && c.srv.table.renames == nil && e.spec.Matches(args) {
 		return e, nil
 	}
-	spec, err := c.srv.lookup(args)
+	spec, err := c.srv.table.lookup(args)
 	e := c.srv.table.entries[spec]
 	c.info.last.Store(e)
 	return e, err
@@ -79,7 +83,7 @@ func (c *client) checkArgs(s *step) bool {
 		return true
 	}
 	reply := resp.Err(err)
-	c.record.countSingle(&s.call, reply, 0)
+	c.countSingle(&s.call, reply, 0)
 	c.sendReply(reply, s.muted)
 	return false
 }
@@ -87,7 +91,7 @@ func (c *client) checkArgs(s *step) bool {
 // routeOf returns the route of a command outside a transaction. On a replica, scripts are routed as
 // reads and fail if they try to write.
 func (c *client) routeOf(s *command.Spec) command.Route {
-	if s.Do.Script != nil && !c.state.role.actsAsMaster() {
+	if s.Do.Script != nil && !c.state.role.ActsAsMaster() {
 		return command.RouteRead
 	}
 	return s.Do.Route
@@ -124,7 +128,7 @@ func (m *muteMode) next() bool {
 // unknown.
 func (c *client) reject(e *entry, err error, muted bool) {
 	if e != nil {
-		e.rejected.Add(1)
+		e.stats.CountRejection()
 	}
 	if c.tx != nil {
 		c.tx.abort()
@@ -137,7 +141,7 @@ func (c *client) reject(e *entry, err error, muted bool) {
 		}
 	}
 	reply := resp.Err(err)
-	c.srv.stats.errors.count(resp.Error(reply.Bytes()))
+	c.srv.activity.CountError(resp.Error(reply.Bytes()))
 	c.sendReply(c.withOutageReason(reply), muted)
 }
 
@@ -197,7 +201,7 @@ func (c *client) collectsReplies(s *command.Spec) bool {
 // callLocal calls the handler of a local command, inside or outside a transaction. If the handler
 // panics, the connection is closed because its state may be inconsistent.
 func (c *client) callLocal(s *step) resp.Value {
-	c.record.flush() // the command may report statistics, so bring them up to date
+	c.record.Flush() // the command may report statistics, so bring them up to date
 	if s.call.entry.managesPeer {
 		c.info.managesPeer.Store(true)
 	}
@@ -215,7 +219,7 @@ func (c *client) callLocal(s *step) resp.Value {
 	}
 	if c.current.call.entry != nil {
 		elapsed := max(now()-started-c.blockedFor, 0)
-		c.record.countSingle(&s.call, v, elapsed)
+		c.countSingle(&s.call, v, elapsed)
 	}
 	c.current, c.blockedFor = outer, blockedFor
 	return v

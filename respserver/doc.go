@@ -1,17 +1,16 @@
-// Package respserver serves the Redis protocol. It implements the connection and server commands
-// and receives all others as a command.Table. It reaches the log, the state and the cluster only
-// through the interfaces in Config.
+// Package respserver executes the pipelines of Redis connections. It implements the commands that
+// change a connection's state and receives all others as a command.Table. It reaches the log, the
+// state and the cluster only through the interfaces in Config.
 //
 // # Files
 //
 //   - server.go accepts connections and enforces timeouts. client.go serves one connection, and
-//     lifecycle.go controls when it closes. idle.go releases its memory while it is idle. Package
-//     clientconn does the I/O.
+//     lifecycle.go controls when it blocks, parks and closes. Package clientconn does the I/O.
 //   - input.go reads requests. dispatch.go, prechecks.go, segment.go and transaction.go execute
 //     them, using localstate.go for reads. reply.go encodes the replies.
-//   - recorder.go passes each executed command to commandstats.go, slowlog.go and monitor.go.
-//   - auth.go authenticates clients, and acllog.go records denials.
-//   - cmd_*.go contain the command handlers and their specs.
+//   - auth.go authenticates clients. cmd_*.go contain command handlers and their specs.
+//   - apis.go presents a connection to the packages in internal/frontend that implement the
+//     commands that observe or administer. stats.go reports executed commands to them.
 //   - pushes.go delivers Pub/Sub messages, MONITOR output and invalidations.
 //   - eviction.go closes clients that use too many resources. drain.go drains connections during a
 //     handover.

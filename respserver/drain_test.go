@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/respserver"
@@ -267,7 +268,7 @@ func (p fakeForwarder) Acknowledged(_ context.Context, index uint64) (int64, err
 func withForwarding(p fakeForwarder) func(*respserver.Config) {
 	return func(c *respserver.Config) {
 		c.Forwarder = p
-		c.Roles.(*fakeNode).setRole(respserver.Role{Forward: true, MasterHost: "m", MasterPort: 1, LinkUp: true})
+		c.Roles.(*fakeNode).setRole(topology.Role{Forward: true, MasterHost: "m", MasterPort: 1, LinkUp: true})
 	}
 }
 
@@ -352,7 +353,7 @@ func TestForwardingNodeWithoutMaster(t *testing.T) {
 	}
 	p.want("SET a 1", "OK")
 	p.want("WAIT 1 10", ":0")
-	r.node.setRole(respserver.Role{Forward: true, HandingOver: true})
+	r.node.setRole(topology.Role{Forward: true, HandingOver: true})
 	if got := p.do("INFO replication"); !strings.Contains(got, "master_failover_state:failover-in-progress") {
 		t.Errorf("INFO returned %s", got)
 	}
@@ -363,7 +364,7 @@ func TestForwardingNodeWithoutMaster(t *testing.T) {
 // All commands already sent are answered.
 func TestClientsOfTheFormerMasterAreClosed(t *testing.T) {
 	r := start(t)
-	r.node.setRole(respserver.Role{MistakenForMaster: true})
+	r.node.setRole(topology.Role{MistakenForMaster: true})
 	reader, writer, pooled := r.dial(t), r.dial(t), r.dial(t)
 	reader.want("GET a", "null")
 	pooled.want("PING", "PONG")
@@ -371,7 +372,7 @@ func TestClientsOfTheFormerMasterAreClosed(t *testing.T) {
 	writer.wantAll(readOnly, "null", "PONG")
 	writer.wantClosed()
 	reader.want("GET a", "null")
-	r.node.setRole(respserver.Role{})
+	r.node.setRole(topology.Role{})
 	late := r.dial(t)
 	late.want("SET a 1", readOnly)
 	late.want("SET a 1", readOnly)

@@ -77,7 +77,7 @@ func (s *Server) evictForRequests() {
 			total -= size
 			c.client.in.requests.Set(0)
 			disconnect(&c.client.lc)
-			s.stats.evicted.Add(1)
+			s.activity.Count.Evicted.Add(1)
 		}
 	}
 	evict(anonymous, 0, (*lifecycle).close) // do not wait for replies that may never be read
@@ -116,7 +116,7 @@ func (s *Server) evictStalled() {
 		}
 		stalled[0].client.out.ReleaseStalled()
 		stalled[0].client.lc.close()
-		s.stats.evicted.Add(1)
+		s.activity.Count.Evicted.Add(1)
 		if s.limits.unread.allow(s.tick.Load()) {
 			s.cfg.Log.Warn("closing clients: unread replies exceed the memory budget", "budget", s.cfg.PendingBudget)
 		}
@@ -139,7 +139,7 @@ func (s *Server) evictIdle() bool {
 	for _, c := range chosen {
 		c.client.lc.close()
 		s.unregister(c.client)
-		s.stats.evicted.Add(1)
+		s.activity.Count.Evicted.Add(1)
 	}
 	if s.limits.maxClients.allow(s.tick.Load()) {
 		s.cfg.Log.Warn("maxclients limit reached", "closed", len(chosen))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/respserver"
 )
 
@@ -47,13 +48,13 @@ func TestExecWithReadsIsARead(t *testing.T) {
 	if b, c := r.node.batches.Load(), r.node.confirms.Load(); b != 1 || c != 1 {
 		t.Errorf("%d batches, %d confirmations", b, c)
 	}
-	r.node.setRole(respserver.Role{LinkUp: true})
+	r.node.setRole(topology.Role{LinkUp: true})
 	p.send(lines...)
 	p.wantAll(replies...)
 	if c := r.node.confirms.Load(); c != 1 {
 		t.Error("a replica requested a confirmation")
 	}
-	r.node.setRole(respserver.Role{Master: true})
+	r.node.setRole(topology.Role{Master: true})
 	r.node.loseTerm(errNotMaster)
 	p.send(lines...)
 	p.wantAll(append(slices.Clone(replies[:4]), masterDown)...)
@@ -81,7 +82,7 @@ func TestLocalCommandsInsideMulti(t *testing.T) {
 // A replica rejects a write as soon as it is queued, so EXEC is aborted.
 func TestMultiOnReplica(t *testing.T) {
 	r := start(t)
-	r.node.setRole(respserver.Role{LinkUp: true})
+	r.node.setRole(topology.Role{LinkUp: true})
 	p := r.dial(t)
 	p.send("MULTI", "SET a 1", "GET a", "EXEC", "GET a")
 	p.wantAll("OK", readOnly, "QUEUED", execAbort, "null")

@@ -13,7 +13,10 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/frontend/blocking"
+	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
 	"github.com/holdfast/holdfast/internal/frontend/notify"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -34,12 +37,12 @@ type fullStack struct {
 	loop     *loopback.Loop
 	proposer *raftfsm.Proposer
 	tracked  *tracking.Table
-	waits    *respserver.Waiters
+	waits    *blocking.Waiters
 	feed     *notify.Feed
-	role     atomic.Pointer[respserver.Role]
+	role     atomic.Pointer[topology.Role]
 }
 
-func (w *fullStack) Role() respserver.Role { return *w.role.Load() }
+func (w *fullStack) Role() topology.Role { return *w.role.Load() }
 
 func (w *fullStack) Users() *acl.Users { return w.store.Users() }
 
@@ -60,7 +63,7 @@ func fullTable(tb testing.TB) *command.Table {
 	tb.Helper()
 	var t *command.Table
 	t, err := command.Join(command.DataSpecs(), command.SessionSpecs(), command.InternalSpecs(), command.TableSpecs(func() *command.Table { return t }),
-		respserver.ConnectionSpecs(), respserver.TransactionSpecs(), respserver.ServerSpecs(), adminapi.Commands(&adminapi.Config{}), respserver.ClusterSpecs(), respserver.SubscribeSpecs(),
+		respserver.ConnectionSpecs(), respserver.TransactionSpecs(), respserver.ServerSpecs(), adminapi.Commands(&adminapi.Config{}), clusterapi.Commands(nil), respserver.SubscribeSpecs(),
 		respserver.PubSubSpecs(), command.PublishSpecs(), faultySpecs())
 	if err != nil {
 		tb.Fatal(err)
@@ -75,13 +78,13 @@ func startFullStack(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.
 	quiet := slog.New(slog.DiscardHandler)
 	hub := pubsub.NewHub(pubsub.Limits{})
 	w := &fullStack{tracked: tracking.New(tracking.Limits{}), store: store.New(16), feed: notify.New(hub, func() { tb.Error("a message was lost") })}
-	w.waits = respserver.NewWaiters(respserver.WaitersConfig{
+	w.waits = blocking.New(blocking.Config{
 		Process: func() uint64 { return 7 },
 		End:     func(ctx context.Context, id store.WaitID) error { return w.proposer.EndWaits(ctx, id) },
 	})
 	w.fsm = raftfsm.New(raftfsm.Config{
 		Store: w.store, Lookup: table.ByName, Clock: clock.System{}, Log: quiet, Sink: feedSink{w.feed},
-		Watch: []raftfsm.Watcher{respserver.NewInvalidator(w.tracked), w.feed, w.waits},
+		Watch: []raftfsm.Watcher{notify.NewInvalidator(w.tracked), w.feed, w.waits},
 		Waits: w.waits,
 		Called: func(reader int64, c *command.Call, reply resp.Value, work int64) {
 			w.RecordScriptCall(reader, c, reply, work)
@@ -147,7 +150,7 @@ func (w *fullStack) establish(tb testing.TB) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	eventually(tb, "the node is established", func() bool { return w.proposer.Establish(ctx, w.loop.Term()) == nil })
-	w.role.Store(&respserver.Role{Master: true})
+	w.role.Store(&topology.Role{Master: true})
 }
 
 // stepDown follows the same sequence as a real node that loses leadership.
@@ -155,7 +158,7 @@ func (w *fullStack) stepDown() {
 	w.CloseClients()
 	w.proposer.StepDown()
 	w.waits.Deposed()
-	w.role.Store(&respserver.Role{})
+	w.role.Store(&topology.Role{})
 	w.CloseClients()
 }
 

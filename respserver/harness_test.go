@@ -12,7 +12,12 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
+	"github.com/holdfast/holdfast/internal/frontend/infoapi"
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -30,7 +35,7 @@ type fakeNode struct {
 	store *store.Store
 	clock clock.Fake
 
-	role     atomic.Pointer[respserver.Role]
+	role     atomic.Pointer[topology.Role]
 	confirms atomic.Int64
 	views    atomic.Int64
 	batches  atomic.Int64
@@ -46,9 +51,9 @@ type fakeNode struct {
 		hold     bool
 		outcome  command.Outcome // forced outcome of all requests; Pending forces none
 		sizes    []int           // requests per batch
-		replicas []respserver.ReplicaState
+		replicas []topology.ReplicaState
 		settings map[string]string
-		shutdown []respserver.ShutdownMode
+		shutdown []nodeapi.ShutdownMode
 		saves    int
 		saveErr  error
 	}
@@ -60,24 +65,24 @@ func newFakeNode() *fakeNode {
 	n := &fakeNode{store: store.New(16), ready: make(chan struct{}, 100)}
 	n.clock.SetWall(1_000_000)
 	n.mu.settings = map[string]string{"maxclients": "10000", "timeout": "0", "databases": "16"}
-	n.setRole(respserver.Role{Master: true})
+	n.setRole(topology.Role{Master: true})
 	return n
 }
 
-func (n *fakeNode) setRole(r respserver.Role) { n.role.Store(&r) }
-func (n *fakeNode) Role() respserver.Role     { return *n.role.Load() }
-func (n *fakeNode) Index() uint64             { return n.index.Load() }
-func (n *fakeNode) History() string           { return "" }
-func (n *fakeNode) Info() respserver.Info {
-	return respserver.Info{
+func (n *fakeNode) setRole(r topology.Role) { n.role.Store(&r) }
+func (n *fakeNode) Role() topology.Role     { return *n.role.Load() }
+func (n *fakeNode) Index() uint64           { return n.index.Load() }
+func (n *fakeNode) History() string         { return "" }
+func (n *fakeNode) Info() infoapi.Info {
+	return infoapi.Info{
 		Store: n.store.Stats(n.clock.WallMilli()),
-		Raft:  []respserver.Pair{{Name: "raft_term", Value: "7"}},
+		Raft:  []config.Setting{{Name: "raft_term", Value: "7"}},
 
-		Memory: respserver.MemoryLimits{Policy: "noeviction"},
+		Memory: infoapi.MemoryLimits{Policy: "noeviction"},
 	}
 }
 
-func (n *fakeNode) Replicas() []respserver.ReplicaState {
+func (n *fakeNode) Replicas() []topology.ReplicaState {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.mu.replicas
@@ -85,19 +90,19 @@ func (n *fakeNode) Replicas() []respserver.ReplicaState {
 
 func (n *fakeNode) Rewrite() error { return errors.New("The server is running without a config file") }
 
-func (n *fakeNode) Get(pattern string) []respserver.Pair {
+func (n *fakeNode) Get(pattern string) []config.Setting {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	var out []respserver.Pair
+	var out []config.Setting
 	for _, name := range []string{"databases", "maxclients", "timeout"} {
 		if pattern == "*" || strings.EqualFold(pattern, name) {
-			out = append(out, respserver.Pair{Name: name, Value: n.mu.settings[name]})
+			out = append(out, config.Setting{Name: name, Value: n.mu.settings[name]})
 		}
 	}
 	return out
 }
 
-func (n *fakeNode) Set(_ context.Context, pairs []respserver.Pair) error {
+func (n *fakeNode) Set(_ context.Context, pairs []config.Setting) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, p := range pairs {
@@ -118,8 +123,8 @@ func (n *fakeNode) Save(context.Context) error {
 	return n.mu.saveErr
 }
 
-func (n *fakeNode) Status() respserver.SaveStatus {
-	return respserver.SaveStatus{LastUnix: 1000, LastOK: true, LastSeconds: -1}
+func (n *fakeNode) Status() nodeapi.SaveStatus {
+	return nodeapi.SaveStatus{LastUnix: 1000, LastOK: true, LastSeconds: -1}
 }
 
 func (n *fakeNode) Confirm(ctx context.Context) error {
@@ -279,11 +284,11 @@ type testServer struct {
 
 func baseConfig(n *fakeNode) respserver.Config {
 	return respserver.Config{
-		Identity: respserver.Identity{Version: "0.1.0", RedisVersion: "7.2.4", RunID: strings.Repeat("a", 40), NodeID: "n1", Port: 6379},
+		Identity: infoapi.Identity{Version: "0.1.0", RedisVersion: "7.2.4", RunID: strings.Repeat("a", 40), NodeID: "n1", Port: 6379},
 		Runtime:  respserver.RuntimeConfig{Requests: resp.DefaultLimits(), Databases: 16, ACLLogMaxLen: 128},
 		Submit:   n, Confirm: n, Data: n, Roles: n, Replication: n, Info: n, Persist: n, Settings: n,
 		Hub: pubsub.NewHub(pubsub.Limits{}),
-		Shutdown: func(m respserver.ShutdownMode) error {
+		Shutdown: func(m nodeapi.ShutdownMode) error {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			n.mu.shutdown = append(n.mu.shutdown, m)
@@ -310,7 +315,7 @@ func adminTable(tb testing.TB, admin *adminapi.Config) *command.Table {
 	tb.Helper()
 	var t *command.Table
 	t, err := command.Join(dataSpecs(), respserver.ConnectionSpecs(), respserver.TransactionSpecs(), respserver.ServerSpecs(),
-		respserver.SubscribeSpecs(), respserver.ClusterSpecs(), adminapi.Commands(admin), command.TableSpecs(func() *command.Table { return t }))
+		respserver.SubscribeSpecs(), clusterapi.Commands(nil), adminapi.Commands(admin), command.TableSpecs(func() *command.Table { return t }))
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -22,7 +22,7 @@ func (in *input) Read(p []byte) (int, error) {
 	in.charge()
 	n, err := in.sock.Read(p)
 	if n > 0 {
-		in.srv.stats.netIn.Add(int64(n))
+		in.srv.activity.Count.NetIn.Add(int64(n))
 		in.lc.lastActive.Store(in.srv.tick.Load())
 	}
 	return n, err

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math"
 	"math/rand/v2"
 	"net"
 	"testing"
@@ -87,61 +86,6 @@ func TestClientStatsAreCachedForManyClients(t *testing.T) {
 	s.tick.Add(1)
 	if got := s.Stats().Connected; got != 2*minClientsForCache {
 		t.Errorf("%d clients are counted in the next tick", got)
-	}
-}
-
-func TestHumanBytes(t *testing.T) {
-	for n, want := range map[int64]string{
-		0: "0B", 1023: "1023B", 1024: "1.00K", 1536: "1.50K", 1 << 20: "1.00M", 5 << 30: "5.00G", 3 << 40: "3.00T", 1 << 52: "4096.00T",
-	} {
-		if got := humanBytes(n); got != want {
-			t.Errorf("humanBytes(%d) = %s, want %s", n, got, want)
-		}
-	}
-}
-
-// Rates are averaged over recent ticks and stay non-negative after a counter reset.
-func TestRates(t *testing.T) {
-	var n serverStats
-	if c, _, _ := n.rate.perSecond(); c != 0 {
-		t.Errorf("got rate %v before the first sample", c)
-	}
-	for tick := range int64(100) {
-		n.commands.Add(7)
-		n.netIn.Add(100)
-		n.sample(tick, 200*tick)
-	}
-	perSecond := func(perTick float64) float64 { return perTick * float64(time.Second/clientconn.TickPeriod) }
-	c, in, out := n.rate.perSecond()
-	for _, pair := range [][2]float64{{c, perSecond(7)}, {in, perSecond(100)}, {out, perSecond(200)}} {
-		if math.Abs(pair[0]-pair[1]) > 1e-6 {
-			t.Errorf("rate %v, want %v", pair[0], pair[1])
-		}
-	}
-	n.reset()
-	n.sample(100, 0)
-	if c, in, out := n.rate.perSecond(); c < 0 || in < 0 || out < 0 {
-		t.Errorf("negative rates %v %v %v", c, in, out)
-	}
-}
-
-// Errors are counted by code, but clients cannot create an unlimited number of codes.
-func TestErrorCodesAreBounded(t *testing.T) {
-	var n errorCounts
-	n.count("ERR a")
-	n.count("ERR b")
-	n.count("WRONGTYPE c")
-	for i := range 10 * maxErrorCodes {
-		n.count(resp.Error("CODE" + string([]byte{'A' + byte(i/26), 'A' + byte(i%26)}) + " x"))
-	}
-	list := n.list()
-	if len(list) != maxErrorCodes || n.sum.Load() != 3+10*maxErrorCodes {
-		t.Errorf("%d codes, %d errors", len(list), n.sum.Load())
-	}
-	for _, e := range list {
-		if (e.code == "ERR" && e.n != 2) || (e.code == "WRONGTYPE" && e.n != 1) {
-			t.Errorf("%+v", e)
-		}
 	}
 }
 
@@ -249,39 +193,5 @@ func TestLifecycleTimers(t *testing.T) {
 	l.waitStart.Store(21)
 	if got := l.waitingFor(25); got != 4 {
 		t.Errorf("waitingFor returned %d", got)
-	}
-}
-
-// Conflicting SHUTDOWN options are rejected, as in Redis.
-func TestParseShutdown(t *testing.T) {
-	for _, test := range []struct {
-		args []string
-		want ShutdownMode
-		ok   bool
-	}{
-		{nil, ShutdownMode{}, true},
-		{[]string{"save"}, ShutdownMode{Save: true}, true},
-		{[]string{"NOSAVE", "NOW", "FORCE"}, ShutdownMode{NoSave: true, Now: true, Force: true}, true},
-		{[]string{"ABORT"}, ShutdownMode{Abort: true}, true},
-		{[]string{"ABORT", "FORCE"}, ShutdownMode{}, false},
-		{[]string{"SAVE", "NOSAVE"}, ShutdownMode{}, false},
-		{[]string{"WHAT"}, ShutdownMode{}, false},
-	} {
-		var args [][]byte
-		for _, a := range test.args {
-			args = append(args, []byte(a))
-		}
-		got, err := parseShutdown(args)
-		if (err == nil) != test.ok || (test.ok && got != test.want) {
-			t.Errorf("%q: %+v, %v", test.args, got, err)
-		}
-	}
-}
-
-// Repeated slot scans use at most a fifth of a CPU, regardless of the number of keys.
-func TestSlotScansAreRateLimited(t *testing.T) {
-	var s slotCounts
-	if s.recordScan(10*time.Second, 11*time.Second); s.nextScan != 15*time.Second {
-		t.Errorf("after a one-second scan the pause ends at %v", s.nextScan)
 	}
 }

@@ -3,6 +3,7 @@ package respserver
 import (
 	"context"
 
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -11,7 +12,7 @@ import (
 type localState struct {
 	srv  *Server
 	lc   *lifecycle
-	role Role // the node's role at the start of the pipeline
+	role topology.Role // the node's role at the start of the pipeline
 }
 
 // isLinearizable reports whether reads must reflect every write that the master has acknowledged.
@@ -56,20 +57,20 @@ func (l *localState) wait(fn func(ctx context.Context) error) bool {
 	return err == nil
 }
 
-func (l *localState) checkMemory() error { return l.role.checkMemory(l.srv.cfg.CheckMemory) }
+func (l *localState) checkMemory() error { return l.role.CheckMemory(l.srv.cfg.CheckMemory) }
 
 // confirmedRole returns the node's role within its cluster. The node counts as master only if
 // leadership is confirmed during the call. Otherwise it counts as a replica with no master.
-func (l *localState) confirmedRole() Role {
+func (l *localState) confirmedRole() topology.Role {
 	if l.srv.cfg.Roles == nil {
-		return Role{}
+		return topology.Role{}
 	}
 	r := l.srv.cfg.Roles.Role()
 	if r.Master && !l.wait(l.srv.cfg.Confirm.Confirm) {
-		return Role{Loading: r.Loading}
+		return topology.Role{Loading: r.Loading}
 	}
 	if r.MasterValidUntil != 0 && l.srv.cfg.Clock.Boot() >= r.MasterValidUntil {
-		r.MasterHost, r.MasterPort, r.MasterTLSPort, r.MasterCluster, r.LinkUp = "", 0, 0, Endpoint{}, false
+		r.MasterHost, r.MasterPort, r.MasterTLSPort, r.MasterCluster, r.LinkUp = "", 0, 0, topology.Endpoint{}, false
 	}
 	return r
 }

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -40,9 +41,9 @@ func TestWritesAreRejectedWhenOutOfMemory(t *testing.T) {
 	}
 	reads.want("EXEC", "[1 :0]")
 	p.want("DEL a", ":1")
-	r.node.setRole(respserver.Role{})
+	r.node.setRole(topology.Role{})
 	p.want("SET a 4", readOnly)
-	r.node.setRole(respserver.Role{Master: true})
+	r.node.setRole(topology.Role{Master: true})
 	short.Store(false)
 	p.want("SET a 5", "OK")
 }

@@ -8,13 +8,15 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
+
+	"github.com/holdfast/holdfast/internal/frontend/exporter"
 )
 
 // gather returns a server's metric values, keyed by name or name{label}.
 func gather(t *testing.T, r *testServer) map[string]float64 {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()
-	if err := reg.Register(r.Collector()); err != nil {
+	if err := reg.Register(exporter.New(r.Reporter())); err != nil {
 		t.Fatal(err)
 	}
 	families, err := reg.Gather()

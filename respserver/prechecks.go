@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/aclapi"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
@@ -99,7 +100,7 @@ func checkPermission(c *client, e *entry, args [][]byte) error {
 	if denial == acl.DeniedCommand {
 		object = []byte(e.name)
 	}
-	c.srv.diag.aclLog.record(c, &aclDenial{reason: reasonOf(denial), object: object, user: u.Name(), userExists: true})
+	c.logDenial(aclapi.Denied(u.Name(), e.spec, denial, object))
 	return e.spec.DenialError(u.Name(), denial, object)
 }
 
@@ -127,7 +128,7 @@ func checkInDoubt(c *client, _ *entry, _ [][]byte) error {
 // scripts inside a transaction, because the transaction would run on the master, where the scripts
 // could write.
 func checkReplica(c *client, e *entry, _ [][]byte) error {
-	if c.state.role.actsAsMaster() || e.spec.Do.Route != command.RouteWrite && c.tx == nil {
+	if c.state.role.ActsAsMaster() || e.spec.Do.Route != command.RouteWrite && c.tx == nil {
 		return nil
 	}
 	return resp.ErrReadOnly
@@ -171,7 +172,7 @@ func checkDisk(c *client, e *entry, _ [][]byte) error {
 // did. As in Redis, no later command is executed. This prevents cross-protocol scripting, in which
 // a web page or an SSRF attack sends commands in a request body.
 func rejectHTTP(c *client, name []byte) bool {
-	if !isKeyword(name, "POST") && !isKeyword(name, "HOST:") {
+	if !command.IsKeyword(name, "POST") && !command.IsKeyword(name, "HOST:") {
 		return false
 	}
 	if c.srv.limits.http.allow(c.srv.tick.Load()) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/store/primacy"
 )
 
@@ -19,19 +20,19 @@ func (s *Server) primacy() *primacy.State {
 	return s.cfg.Primacy()
 }
 
-// reportedRole returns the role that ROLE, INFO and HELLO show, and the state from which it was
+// ReportedRole returns the role that ROLE, INFO and HELLO show, and the state from which it was
 // derived. The master of a cluster that rejects writes is reported as a replica of the cluster's
 // peer, so that no client or proxy selects it. leader is true on the master in either case.
-func (l *localState) reportedRole() (r Role, leader bool, state *primacy.State) {
-	r = l.confirmedRole()
-	state = l.srv.primacy() // after the confirmation, so that it includes any committed fence
+func (c *client) ReportedRole() (r topology.Role, leader bool, state *primacy.State) {
+	r = c.state.confirmedRole()
+	state = c.srv.primacy() // after the confirmation, so that it includes any committed fence
 	if !r.Master || state.Writable() {
 		return r, r.Master, state
 	}
 	host, port, _ := net.SplitHostPort(state.Peer.Addr) // empty if there is no peer
-	r = Role{MasterHost: host, Loading: state.Phase == primacy.Syncing, HandingOver: r.HandingOver}
+	r = topology.Role{MasterHost: host, Loading: state.Phase == primacy.Syncing, HandingOver: r.HandingOver}
 	r.MasterPort, _ = strconv.Atoi(port)
-	r.LinkUp = state.Replicating() && (l.srv.cfg.PeerLinkUp == nil || l.srv.cfg.PeerLinkUp())
+	r.LinkUp = state.Replicating() && (c.srv.cfg.PeerLinkUp == nil || c.srv.cfg.PeerLinkUp())
 	return r, true, state
 }
 

@@ -3,8 +3,10 @@ package respserver
 import (
 	"sync/atomic"
 
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
@@ -27,7 +29,7 @@ type pushes struct {
 	spare spareQueues
 
 	lastSent atomic.Int64 // tick of the last delivery between pipelines; 0 once idle is broadcast
-	idle     wake.Signal  // tells the delivery goroutines to park; see idle.go
+	idle     wake.Signal  // tells the delivery goroutines to park; see parkIfIdle
 }
 
 // spareQueues holds delivered messages, whose memory is reused for later ones.
@@ -108,4 +110,47 @@ func (p *pushes) closeIfRevoked(users *acl.Users) bool {
 func (p *pushes) stop() {
 	p.unsubscribeAll()
 	p.stopMonitor()
+}
+
+func monitorCommand(c *client, _ [][]byte) resp.Value {
+	if c.inExec() {
+		return resp.Err(resp.ErrMonitorInExec)
+	}
+	if c.pushes.monitor != nil {
+		return resp.None
+	}
+	c.pushes.startMonitor(c.current.call.entry)
+	return resp.OK // sent before any MONITOR line, because the reply lock is held
+}
+
+// startMonitor starts streaming executed commands to the client. cmd is the table entry for
+// MONITOR; it is kept for later ACL checks.
+func (p *pushes) startMonitor(cmd *entry) {
+	s := p.srv.activity.Monitor(p.replies.closeSlow)
+	p.monitor = s
+	p.info.monitors.Store(cmd)
+	p.start(s.Ready(), func() { p.writeLines(s) })
+}
+
+// writeLines encodes the queued lines, or drops them if the user has lost permission to see them.
+func (p *pushes) writeLines(s *pubsub.Subscriber) {
+	lines := s.Take(nil)
+	if !p.isAuthorized() {
+		return
+	}
+	for i := range lines {
+		p.replies.write(resp.Simple(string(lines[i].Payload)), false)
+	}
+}
+
+func (p *pushes) stopMonitor() {
+	if p.monitor != nil {
+		p.monitor.Close()
+		p.monitor = nil
+		p.info.monitors.Store(nil)
+	}
+}
+
+func monitorSpec() *command.Spec {
+	return command.LocalSpec("monitor", 1, command.FlagsAdmin, "1.0.0", monitorCommand).WithDocs("", "Streams the commands that the node receives from clients.")
 }

@@ -179,6 +179,6 @@ func (r *replyWriter) overflow() {
 
 // closeSlow disconnects a slow reader. It does not block and is safe for concurrent use.
 func (r *replyWriter) closeSlow() {
-	r.srv.stats.tooSlow.Add(1)
+	r.srv.activity.Count.TooSlow.Add(1)
 	r.lc.close()
 }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
@@ -252,11 +254,11 @@ func TestConfigSetInDoubt(t *testing.T) {
 }
 
 type stubSettings struct {
-	respserver.Settings
+	nodeapi.Settings
 	answer func(context.Context) error
 }
 
-func (d stubSettings) Set(ctx context.Context, _ []respserver.Pair) error { return d.answer(ctx) }
+func (d stubSettings) Set(ctx context.Context, _ []config.Setting) error { return d.answer(ctx) }
 
 // WAIT still covers the connection's earlier writes after RESET.
 func TestWaitAfterReset(t *testing.T) {

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/activity"
+	"github.com/holdfast/holdfast/internal/frontend/blocking"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -35,9 +37,9 @@ type step struct {
 	rejected bool          // the command was not executed, and reply holds the error
 	runTime  time.Duration // execution time; 0 if too short to measure
 
-	tracked bool         // the keys that the step reads are tracked for invalidation
-	waiter  *waiter      // set for a blocking write
-	read    *blockedRead // set for a blocking read
+	tracked bool             // the keys that the step reads are tracked for invalidation
+	waiter  *blocking.Waiter // set for a blocking write
+	read    *blocking.Read   // set for a blocking read
 }
 
 func (s *step) request() command.Request {
@@ -46,7 +48,7 @@ func (s *step) request() command.Request {
 		r.Exec = &s.tx.exec
 	}
 	if s.waiter != nil {
-		r.Wait = s.waiter.id
+		r.Wait = s.waiter.ID
 	}
 	r.Tracked = s.isTracked()
 	return r
@@ -75,11 +77,11 @@ type segment struct {
 	executing   bool
 
 	timing struct {
-		started  time.Duration // time of the first step or of the last reply encoding
-		running  time.Duration // when reads started running; 0 if none since timing.started
-		measured time.Duration // execution time reported by the steps since timing.started
-		reason   waitReason    // what the steps wait for before they run
-		laps     latency.Laps  // measures the execution time of reads
+		started  time.Duration       // time of the first step or of the last reply encoding
+		running  time.Duration       // when reads started running; 0 if none since timing.started
+		measured time.Duration       // execution time reported by the steps since timing.started
+		reason   activity.WaitReason // what the steps wait for before they run
+		laps     latency.Laps        // measures the execution time of reads
 	}
 	cursor struct {
 		view     func(*store.Reader) // segment.run, bound once to avoid allocations
@@ -178,7 +180,7 @@ func (g *segment) run(r *store.Reader) {
 		case s.kind == stepExec:
 			s.reply = s.tx.exec.Read(r, g)
 		case s.read != nil:
-			s.reply = s.read.attempt(&s.call.Call, r, g)
+			s.reply = s.read.Attempt(&s.call.Call, r, g)
 		case s.call.WantsFrozen(r):
 			s.kind = stepFrozen
 			continue
@@ -247,7 +249,7 @@ func (g *segment) submit(from int) {
 		g.batch.Origin = g.id
 	}
 	b := g.batch
-	b.ToMaster = !g.state.role.actsAsMaster()
+	b.ToMaster = !g.state.role.ActsAsMaster()
 	for i := from; i < len(g.steps); i++ {
 		if s := &g.steps[i]; s.kind != stepAnswered {
 			b.Requests = append(b.Requests, s.request())
@@ -333,16 +335,16 @@ func (c *client) runSegment() {
 	g.executing = true
 	switch {
 	case g.steps[0].read != nil:
-		g.timing.reason = waitConfirmation
+		g.timing.reason = activity.WaitConfirmation
 		c.runBlockedRead(&g.steps[0])
 	case g.logSteps > 0 || c.forwardsReads():
-		g.timing.reason = waitLog
+		g.timing.reason = activity.WaitLog
 		if !c.state.role.Master {
-			g.timing.reason = waitMaster
+			g.timing.reason = activity.WaitMaster
 		}
 		c.runViaLog()
 	default:
-		g.timing.reason = waitConfirmation
+		g.timing.reason = activity.WaitConfirmation
 		c.runReads()
 	}
 	g.clear()
@@ -429,7 +431,7 @@ func (c *client) readChunk() {
 // splitElapsed divides the time elapsed since the last reply encoding evenly among n steps. If the
 // total reaches slowThreshold, it also returns a breakdown, which excludes any execution time that
 // was measured for individual steps.
-func (g *segment) splitElapsed(n int, slowThreshold time.Duration) (each time.Duration, slow *timeBreakdown) {
+func (g *segment) splitElapsed(n int, slowThreshold time.Duration) (each time.Duration, slow *activity.Breakdown) {
 	if n == 0 {
 		return 0, nil
 	}
@@ -438,9 +440,9 @@ func (g *segment) splitElapsed(n int, slowThreshold time.Duration) (each time.Du
 	switch {
 	case together < slowThreshold:
 	case g.timing.running == 0:
-		slow = &timeBreakdown{reason: g.timing.reason, waited: together - g.timing.measured}
+		slow = &activity.Breakdown{Reason: g.timing.reason, Waited: together - g.timing.measured}
 	default:
-		slow = &timeBreakdown{reason: g.timing.reason, waited: g.timing.running - g.timing.started, running: ended - g.timing.running - g.timing.measured}
+		slow = &activity.Breakdown{Reason: g.timing.reason, Waited: g.timing.running - g.timing.started, Running: ended - g.timing.running - g.timing.measured}
 	}
 	g.timing.started, g.timing.running, g.timing.measured = ended, 0, 0
 	return together / time.Duration(n), slow
@@ -458,7 +460,7 @@ func (g *segment) replyMemory(from, to int) (bytes int64) {
 // attributed only to the first command.
 func (c *client) encode(from, to int) {
 	g := &c.seg
-	share, slow := g.splitElapsed(min(g.logSteps+g.readSteps, to-from), c.record.slowThreshold)
+	share, slow := g.splitElapsed(min(g.logSteps+g.readSteps, to-from), c.record.SlowThreshold)
 	c.out.Unsent = g.replyMemory(from, to)
 	for i := from; i < to; i++ {
 		s := &g.steps[i]
@@ -475,10 +477,10 @@ func (c *client) encode(from, to int) {
 			if s.call.Spec.Publishes() {
 				s.reply = c.publishReply(&s.call, s.reply)
 			}
-			c.record.count(&s.call, s.reply, share)
+			c.count(&s.call, s.reply, share)
 			if slow != nil {
-				slow.running += s.runTime
-				c.record.recordSlow(&s.call, slow)
+				slow.Running += s.runTime
+				c.record.RecordSlow(s.call.entry.stats, &s.call.Call, slow)
 			}
 		}
 		if !s.muted {
@@ -489,7 +491,7 @@ func (c *client) encode(from, to int) {
 		}
 	}
 	c.out.Unsent = 0
-	c.record.flush()
+	c.record.Flush()
 	if to-from < len(g.steps) {
 		clear(g.steps[from:to]) // free memory early, because the remaining steps may be slow
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/respserver"
@@ -134,7 +135,7 @@ func TestReplicaReadsLocallyAndRejectsWrites(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	p.want("SET a 1", "OK")
-	r.node.setRole(respserver.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true})
+	r.node.setRole(topology.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true})
 	p.send("GET a", "SET a 2", "GET a", "INCR a")
 	p.wantAll("1", readOnly, "1", readOnly)
 	if n := r.node.confirms.Load(); n != 0 {
@@ -153,7 +154,7 @@ func TestWritesAreRejectedWithoutDiskSpace(t *testing.T) {
 	q.send("MULTI", "SET a 2")
 	q.wantAll("OK", "QUEUED")
 	batches := r.node.batches.Load()
-	r.node.setRole(respserver.Role{Master: true, DiskLow: true})
+	r.node.setRole(topology.Role{Master: true, DiskLow: true})
 	p.send("GET a", "SET a 3", "INCR a", "GET a", "PING")
 	p.wantAll("1", misconf, misconf, "1", "PONG")
 	q.send("EXEC", "MULTI", "GET a", "EXEC", "MULTI", "SET a 4", "EXEC")
@@ -161,7 +162,7 @@ func TestWritesAreRejectedWithoutDiskSpace(t *testing.T) {
 	if n := r.node.batches.Load(); n != batches {
 		t.Errorf("%d batches went to the log", n-batches)
 	}
-	r.node.setRole(respserver.Role{Master: true})
+	r.node.setRole(topology.Role{Master: true})
 	p.want("SET a 5", "OK")
 	q.want("GET a", "5")
 }
@@ -192,7 +193,7 @@ func TestLocalReadsAreNotConfirmed(t *testing.T) {
 func TestLoadingNodeRejectsCommands(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
-	r.node.setRole(respserver.Role{Loading: true})
+	r.node.setRole(topology.Role{Loading: true})
 	p.send("GET a", "SET a 1", "SELECT 1", "MULTI", "GET a", "EXEC", "WAIT 0 0", "PING")
 	p.wantAll(loading, loading, "OK", "OK", loading, "!EXECABORT Transaction discarded because of previous errors.", loading, loading)
 	if got := p.do("INFO persistence"); !strings.Contains(got, "loading:1\r\n") {
@@ -217,7 +218,7 @@ func TestExpiredKeysAreDeletedBeforeReply(t *testing.T) {
 
 	p.want("SET c 1 PX 100", "OK")
 	r.node.clock.Advance(200 * time.Millisecond)
-	r.node.setRole(respserver.Role{LinkUp: true})
+	r.node.setRole(topology.Role{LinkUp: true})
 	p.want("GET c", "null")
 	if n := r.node.expires.Load(); n != 1 {
 		t.Error("a replica deleted a key")
@@ -349,7 +350,7 @@ func TestStuckCommandsTimeOut(t *testing.T) {
 func TestSoleMasterHasNoCommandTimeout(t *testing.T) {
 	const timeout = 100 * time.Millisecond
 	r := start(t, func(c *respserver.Config) { c.CommandTimeout, c.Runtime.Timeout = timeout, 2*timeout })
-	r.node.setRole(respserver.Role{Master: true, Alone: true})
+	r.node.setRole(topology.Role{Master: true, Alone: true})
 	p := r.dial(t)
 	r.node.setHold(true)
 	p.send("SET a 1")

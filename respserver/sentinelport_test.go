@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -131,7 +132,7 @@ func TestUntrustedClientsCannotStopOrPause(t *testing.T) {
 	remote.wantClosed()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if want := []respserver.ShutdownMode{{Abort: true}, {NoSave: true}}; !slices.Equal(n.mu.shutdown, want) {
+	if want := []nodeapi.ShutdownMode{{Abort: true}, {NoSave: true}}; !slices.Equal(n.mu.shutdown, want) {
 		t.Errorf("got shutdown requests %+v, want %+v", n.mu.shutdown, want)
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/activity"
+	"github.com/holdfast/holdfast/internal/frontend/clientapi"
 	"github.com/holdfast/holdfast/internal/frontend/clientconn"
-	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -23,27 +24,24 @@ const stopTimeout = 2 * time.Second
 
 // Server serves one command table on any number of listeners. It is safe for concurrent use.
 type Server struct {
-	cfg      Config
-	table    *table
-	renames  renameMap // nil if no command is renamed
-	runtime  atomic.Pointer[RuntimeConfig]
-	tick     atomic.Int64 // advanced by housekeep
-	waitTick atomic.Int64 // like tick, but driven by the Config.Timeouts clock
-	outputs  *clientconn.Pool
-	limits   sharedLimits
-	tracking *tracking.Table
-	pause    pauseGate
-	stats    serverStats
+	cfg       Config
+	table     *table
+	runtime   atomic.Pointer[RuntimeConfig]
+	tick      atomic.Int64 // advanced by housekeep
+	waitTick  atomic.Int64 // like tick, but driven by the Config.Timeouts clock
+	outputs   *clientconn.Pool
+	limits    sharedLimits
+	tracking  *tracking.Table
+	pause     clientapi.Gate
+	activity  *activity.Registry
+	apis      apis
+	lastStats atomic.Pointer[clientStats] // see clientStats
 
-	diag struct {
-		slow     slowLog
-		aclLog   aclLog
-		monitors *pubsub.Hub // carries MONITOR output; see monitorChannel
-	}
 	tasks struct {
 		conns   sync.WaitGroup // connection and delivery goroutines
 		jobs    sync.WaitGroup // housekeeping and snapshots
 		arrived chan struct{}  // wakes housekeep when a client connects
+		lastID  atomic.Int64   // most recently assigned client ID
 		saving  atomic.Bool    // SAVE or BGSAVE is in progress
 	}
 	drain struct {
@@ -68,12 +66,11 @@ type Server struct {
 
 // New returns a server that is ready for Serve.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg.withDefaults(), table: newTable(cfg.Table), renames: newRenameMap(cfg.Renamed)}
-	s.stats.started = now()
+	s := &Server{cfg: cfg.withDefaults()}
+	s.activity = activity.New(cfg.Table, s.cfg.Latency, s.cfg.Clock)
+	s.table, s.apis = newTable(cfg.Table, s.activity, cfg.Renamed), newAPIs(s)
 	s.mu.clients = make(map[int64]*client)
 	s.tasks.arrived = make(chan struct{}, 1)
-	s.stats.slots.sem = make(chan struct{}, 1)
-	s.stats.shards, s.diag.monitors = newStatShards(len(s.table.sorted)), newMonitors()
 	s.outputs = clientconn.NewPool(&s.tick, s.cfg.PendingBudget, s.evictStalled)
 	if s.tracking = s.cfg.Tracking; s.tracking == nil {
 		s.tracking = tracking.New(tracking.Limits{})
@@ -88,9 +85,9 @@ func New(cfg Config) *Server {
 // authenticated when the password changes.
 func (s *Server) Reconfigure(t RuntimeConfig) {
 	t = t.withDefaults()
+	s.activity.Configure(t.Diagnostics) // first, because a new runtime makes clients reread it
+	s.apis.acl.Log.SetMaxLen(t.ACLLogMaxLen)
 	s.runtime.Store(&t)
-	s.diag.slow.trim(t.Diagnostics.SlowMaxLen)
-	s.cfg.Latency.SetThreshold(t.Diagnostics.Threshold)
 	limit := int64(maxTrackingBytes)
 	if s.cfg.Sentinel { // the port has no keys, but any client can enable tracking
 		limit = s.cfg.PendingBudget
@@ -209,9 +206,9 @@ func (s *Server) accept(ctx context.Context, ln net.Listener, cluster bool) erro
 }
 
 func (s *Server) admit(ctx context.Context, sock *clientconn.Socket, cluster bool) {
-	s.stats.received.Add(1)
+	s.activity.Count.Received.Add(1)
 	if rejection := s.checkAdmission(sock); rejection != nil {
-		s.stats.rejected.Add(1)
+		s.activity.Count.Rejected.Add(1)
 		// The write does not block because the socket buffer is empty.
 		_, _ = sock.Write(resp.Err(rejection).Append(nil, 2))
 		sock.Close()
@@ -238,8 +235,8 @@ func (s *Server) checkAdmission(sock *clientconn.Socket) error {
 
 // newClient creates and registers a client. The client's goroutine unregisters it.
 func (s *Server) newClient(ctx context.Context, sock *clientconn.Socket, cluster bool) *client {
-	c := &client{srv: s, sock: sock, id: s.stats.lastID.Add(1), cluster: cluster}
-	c.record = recorder{srv: s, sock: sock, info: &c.info, shard: &s.stats.shards[c.id%int64(len(s.stats.shards))]}
+	c := &client{srv: s, sock: sock, id: s.tasks.lastID.Add(1), cluster: cluster}
+	c.record = s.activity.Recorder(c.id, c, sock)
 	c.pushes = pushes{srv: s, id: c.id, lc: &c.lc, info: &c.info, replies: &c.replies}
 	c.state = localState{srv: s, lc: &c.lc}
 	if s.cfg.Roles != nil {
@@ -304,7 +301,7 @@ func (s *Server) closeIf(match func(c *client) bool) {
 
 // quietTicks is how long a server keeps ticking after its last client leaves, so that the rates in
 // INFO decay to 0.
-const quietTicks = 2 * ratePoints
+const quietTicks = 2 * activity.RatePoints
 
 // housekeep enforces the timeouts of all connections. It sleeps while no client is connected.
 func (s *Server) housekeep(ctx context.Context) {
@@ -334,7 +331,7 @@ func (s *Server) housekeep(ctx context.Context) {
 			counted = now - (now-counted)%clientconn.TickPeriod
 		}
 		runtime := s.runtimeConfig()
-		s.stats.sample(tick, s.outputs.Sent())
+		s.activity.Sample(tick, s.outputs.Sent())
 		all = s.appendClients(all[:0])
 		if len(all) > 0 {
 			quiet = 0

@@ -1,61 +1,47 @@
 package respserver
 
 import (
-	"slices"
-	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/frontend/clientconn"
+	"github.com/holdfast/holdfast/internal/frontend/aclapi"
+	"github.com/holdfast/holdfast/internal/frontend/activity"
+	"github.com/holdfast/holdfast/internal/frontend/infoapi"
+	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/redis/tracking"
 	"github.com/holdfast/holdfast/internal/sys/crash"
 )
 
-// Stats holds the server's statistics since startup or the last CONFIG RESETSTAT.
-type Stats struct {
-	Connected, Blocked, PubSub int
-	Received, Rejected         int64 // number of connections
-	Commands                   int64
-	Net                        struct{ In, Out int64 } // bytes
-	Keyspace                   struct{ Hits, Misses int64 }
-	Buffers                    BufferStats
-	Errors                     int64 // error replies
-	MaxClients                 int
-	Closed                     DisconnectStats
-	Tracking                   tracking.Stats
-	Panics                     int64
-	Slow                       SlowStats
-}
-
-// BufferStats describes the memory in client buffers, in bytes.
-type BufferStats struct {
-	Pending             int64 // total output queued for slow readers
-	MaxInput, MaxOutput int64 // largest buffers of any one client
-}
-
-// DisconnectStats counts the connections that the server closed to limit resource usage.
-type DisconnectStats struct {
-	TooSlow int64 // the client did not read its replies in time
-	Evicted int64 // closed to free memory or a connection slot
-}
-
 // Stats returns the current statistics.
-func (s *Server) Stats() Stats {
-	all := s.clientStats()
-	st := Stats{
-		Connected: all.connected, Blocked: all.blocked, PubSub: all.pubSub, MaxClients: s.runtimeConfig().MaxClients,
-		Received: s.stats.received.Load(), Rejected: s.stats.rejected.Load(),
-		Commands: s.stats.commands.Load(), Errors: s.stats.errors.sum.Load(), Panics: s.stats.panics.Load(),
-		Buffers:  BufferStats{Pending: s.outputs.Pending(), MaxInput: all.input, MaxOutput: all.output},
-		Closed:   DisconnectStats{TooSlow: s.stats.tooSlow.Load(), Evicted: s.stats.evicted.Load()},
-		Tracking: s.tracking.Stats(), Slow: s.diag.slow.stats(),
-	}
-	st.Net.In, st.Net.Out = s.stats.netIn.Load(), s.outputs.Sent()
-	st.Keyspace.Hits, st.Keyspace.Misses = s.lookups()
+func (s *Server) Stats() activity.Stats {
+	st, all := s.activity.Stats(), s.clientStats()
+	st.Connected, st.Blocked, st.PubSub, st.MaxClients = all.connected, all.blocked, all.pubSub, s.runtimeConfig().MaxClients
+	st.Buffers = activity.BufferStats{Pending: s.outputs.Pending(), Requests: s.limits.requests.Load(), MaxInput: all.input, MaxOutput: all.output}
+	st.Net.Out, st.Tracking = s.outputs.Sent(), s.tracking.Stats()
 	return st
+}
+
+// Reporter returns the source of the server's INFO and metrics.
+func (s *Server) Reporter() *infoapi.Reporter { return &s.apis.info }
+
+// RecordScriptCall records a command called by a client's script. reader is the client ID if the
+// script's reads are tracked, and 0 otherwise. It is safe for concurrent use.
+func (s *Server) RecordScriptCall(reader int64, c *command.Call, reply resp.Value, work int64) {
+	if reader != 0 && !c.Rejected {
+		rememberCall(s.tracking, reader, c)
+	}
+	s.activity.RecordScriptCall(c, reply, work)
+}
+
+// RecordScriptDenial adds an ACL LOG entry for a script that called a forbidden command. origin is
+// the ID of the script's client, or 0 if another node forwarded the script. It is safe for
+// concurrent use.
+func (s *Server) RecordScriptDenial(origin int64, c *command.Call, why acl.Denial, object []byte) {
+	var by aclapi.Client
+	if local := s.client(origin); local != nil {
+		by = local
+	}
+	s.apis.acl.Log.Add(by, aclapi.InScript, aclapi.Denied(c.User, c.Spec, why, object))
 }
 
 type clientStats struct {
@@ -72,7 +58,7 @@ const minClientsForCache = 500
 // clientStats aggregates statistics over all clients. The result may be up to one tick old.
 func (s *Server) clientStats() *clientStats {
 	all := &clientStats{tick: s.tick.Load()}
-	if last := s.stats.clients.Load(); last != nil && last.tick == all.tick && last.connected >= minClientsForCache {
+	if last := s.lastStats.Load(); last != nil && last.tick == all.tick && last.connected >= minClientsForCache {
 		return last
 	}
 	for _, c := range s.clients() {
@@ -89,135 +75,29 @@ func (s *Server) clientStats() *clientStats {
 		u := c.info.attrs().usage
 		all.input, all.output = max(all.input, u.input()), max(all.output, c.out.Pending())
 	}
-	s.stats.clients.Store(all)
+	s.lastStats.Store(all)
 	return all
-}
-
-type serverStats struct {
-	started time.Duration // clock.Mono time
-	lastID  atomic.Int64  // most recently assigned client ID
-
-	received, rejected atomic.Int64 // number of connections
-	commands           atomic.Int64
-	netIn              atomic.Int64
-	tooSlow, panics    atomic.Int64
-	evicted            atomic.Int64
-
-	rate    rates
-	errors  errorCounts
-	shards  []statShard
-	slots   slotCounts
-	clients atomic.Pointer[clientStats]
-}
-
-func (n *serverStats) reset() {
-	for _, v := range []*atomic.Int64{&n.received, &n.rejected, &n.commands, &n.netIn, &n.tooSlow, &n.evicted} {
-		v.Store(0)
-	}
-}
-
-// ratePoints is the number of ticks over which rates are averaged.
-const ratePoints = 16
-
-// rates computes the moving averages for the instantaneous_* fields of INFO.
-type rates struct {
-	mu     sync.Mutex
-	points [ratePoints]ratePoint
-	next   int
-}
-
-type ratePoint struct{ tick, commands, in, out int64 }
-
-func (n *serverStats) sample(tick, out int64) {
-	r := &n.rate
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.points[r.next%ratePoints] = ratePoint{tick: tick, commands: n.commands.Load(), in: n.netIn.Load(), out: out}
-	r.next++
-}
-
-func (r *rates) perSecond() (commands, in, out float64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.next < 2 {
-		return 0, 0, 0
-	}
-	last := r.points[(r.next-1)%ratePoints]
-	first := r.points[max(r.next-ratePoints, 0)%ratePoints]
-	seconds := float64(last.tick-first.tick) * clientconn.TickPeriod.Seconds()
-	if seconds <= 0 {
-		return 0, 0, 0
-	}
-	mean := func(a, b int64) float64 { return float64(max(b-a, 0)) / seconds }
-	return mean(first.commands, last.commands), mean(first.in, last.in), mean(first.out, last.out)
-}
-
-const (
-	// maxErrorCodes limits how many distinct codes are counted. Holdfast itself uses far fewer.
-	maxErrorCodes   = 64
-	maxErrorCodeLen = 16
-)
-
-// errorCode returns the first word of an error, or ERR if that word does not look like an error
-// code. Scripts can return arbitrary errors, which may contain user data or bytes that are invalid
-// in a metric label.
-func errorCode(err resp.Error) string {
-	code, _, _ := strings.Cut(string(err), " ")
-	if code == "" || len(code) > maxErrorCodeLen || strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
-		return "ERR"
-	}
-	return code
-}
-
-type errorCounts struct {
-	sum atomic.Int64
-	mu  struct {
-		sync.Mutex
-		byCode map[string]int64
-	}
-}
-
-func (n *errorCounts) count(err resp.Error) {
-	n.sum.Add(1)
-	code := errorCode(err)
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.mu.byCode == nil {
-		n.mu.byCode = make(map[string]int64)
-	}
-	if _, known := n.mu.byCode[code]; !known {
-		if len(n.mu.byCode) == maxErrorCodes {
-			return
-		}
-		code = strings.Clone(code) // do not retain the whole message
-	}
-	n.mu.byCode[code]++
-}
-
-type codeCount struct {
-	code string
-	n    int64
-}
-
-func (n *errorCounts) list() []codeCount {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	all := make([]codeCount, 0, len(n.mu.byCode))
-	for code, count := range n.mu.byCode {
-		all = append(all, codeCount{code, count})
-	}
-	slices.SortFunc(all, func(a, b codeCount) int { return strings.Compare(a.code, b.code) })
-	return all
-}
-
-func (n *errorCounts) reset() {
-	n.sum.Store(0)
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	clear(n.mu.byCode)
 }
 
 func (s *Server) recordPanic(c *command.Call) {
-	s.stats.panics.Add(1)
+	s.activity.Count.Panics.Add(1)
 	s.cfg.Log.Error("read command panicked", "cmd", c.Spec.FullName(), "location", crash.Location())
+}
+
+// count records an executed command; share is its portion of the segment's time. If the command may
+// have been slow, the caller must also pass it to Recorder.RecordSlow.
+func (c *client) count(q *call, reply resp.Value, share time.Duration) {
+	if c.record.Monitored() && !q.monitored {
+		c.record.Monitor(q.entry.stats, &q.Call)
+	}
+	c.record.Count(q.entry.stats, reply, share)
+}
+
+// countSingle records a command that ran outside a segment.
+func (c *client) countSingle(q *call, reply resp.Value, elapsed time.Duration) {
+	c.count(q, reply, elapsed)
+	c.record.Flush()
+	if elapsed >= c.record.SlowThreshold {
+		c.record.RecordSlow(q.entry.stats, &q.Call, &activity.Breakdown{Running: elapsed})
+	}
 }

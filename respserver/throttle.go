@@ -69,5 +69,5 @@ func (c *client) backOff(d time.Duration) bool {
 	case <-c.lc.ctx.Done():
 		return false
 	}
-	return c.srv.pause.wait(c.seg.logSteps > 0, woken, c.lc.ctx.Done())
+	return c.outlastPause(c.seg.logSteps > 0, woken)
 }

@@ -1,12 +1,13 @@
 package respserver
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
-	"github.com/holdfast/holdfast/store"
 )
 
 // invalidateChannel is the channel on which RESP2 clients receive invalidations.
@@ -108,7 +109,7 @@ func keysRead(q *command.Call) [][]byte {
 // endCaching clears the CLIENT CACHING flag once the command or transaction that it applies to has
 // run. CLIENT commands do not clear the flag.
 func (t *tracker) endCaching(name []byte) {
-	if !isKeyword(name, "CLIENT") {
+	if !command.IsKeyword(name, "CLIENT") {
 		t.caching = false
 	}
 }
@@ -162,7 +163,7 @@ func invalidation(m *tracking.Message, proto int, subscribed bool) resp.Value {
 	}
 	keys := resp.Null
 	if !m.All {
-		keys = resp.Array(bulks(m.Keys)...)
+		keys = resp.Array(resp.BulkStrings(m.Keys)...)
 	}
 	switch {
 	case proto >= 3:
@@ -185,59 +186,6 @@ func (s *Server) CloseCaching() {
 	s.closeIf(func(c *client) bool { return c.pushes.inbox.Load() != nil })
 }
 
-// Invalidator reports key changes from the log to a tracking table. Only its Watching method is
-// safe for concurrent use.
-type Invalidator struct {
-	table   *tracking.Table
-	pending []tracking.Change // reused buffer
-}
-
-// NewInvalidator returns an Invalidator for table.
-func NewInvalidator(table *tracking.Table) *Invalidator { return &Invalidator{table: table} }
-
-// Watching reports whether any client has tracking enabled. It costs a single atomic load.
-func (w *Invalidator) Watching() bool { return w.table.Watching() }
-
-// Changed is called with a log unit's events after the unit is applied but before its reply is
-// sent. origin is the ID of the local client that submitted the unit, or 0.
-func (w *Invalidator) Changed(origin int64, events []store.Event) {
-	flushed := false
-	for i := range events {
-		switch e := &events[i]; e.Class {
-		case store.ClassFlushed:
-			if !flushed {
-				w.send()
-				w.table.Flushed()
-			}
-			flushed = true
-			continue
-		case store.ClassMessage, store.ClassShardMessage:
-			continue
-		default:
-			change := tracking.Change{Key: e.Key, Origin: origin}
-			// A client cannot foresee these removals, even if its own command triggered them.
-			if e.Class == store.ClassExpired || e.Class == store.ClassEvicted || e.ByPolicy {
-				change.Origin = 0
-			}
-			w.pending = append(w.pending, change)
-		}
-		flushed = false
-	}
-	w.send()
-}
-
-const maxRetainedChanges = 1024
-
-func (w *Invalidator) send() {
-	if len(w.pending) > 0 {
-		w.table.Changed(w.pending)
-	}
-	clear(w.pending)
-	if w.pending = w.pending[:0]; cap(w.pending) > maxRetainedChanges {
-		w.pending = nil
-	}
-}
-
 func findOverlap(p string, prefixes []string) (other string, found bool) {
 	for _, q := range prefixes {
 		if strings.HasPrefix(p, q) || strings.HasPrefix(q, p) {
@@ -245,4 +193,221 @@ func findOverlap(p string, prefixes []string) (other string, found bool) {
 		}
 	}
 	return "", false
+}
+
+// Unlike Redis, Holdfast limits the number and length of prefixes, because each changed key is
+// compared with every prefix.
+const (
+	maxPrefix   = 512 // bytes
+	maxPrefixes = 1024
+)
+
+// maxTrackingBytes limits the memory of all clients' queued invalidations and prefixes.
+const maxTrackingBytes = 256 << 20
+
+type trackingArgs struct {
+	redirected bool
+	want       trackOptions
+	prefixes   []string
+}
+
+func clientTracking(c *client, args [][]byte) resp.Value {
+	var call trackingArgs
+	if err := call.parse(args[3:], func(id int64) bool { return c.redirectTarget(id) != nil }); err != nil {
+		return resp.Err(err)
+	}
+	on, err := parseOnOff(args[2])
+	switch {
+	case err != nil:
+		return resp.Err(err)
+	case !on:
+		c.sess.track.stop()
+		return resp.OK
+	}
+	have, _, _ := c.srv.tracking.Tracking(c.id)
+	if err := call.validate(&c.sess.track.trackOptions, have.Prefixes); err != nil {
+		return resp.Err(err)
+	}
+	if call.want.broadcast && !canSeeKeyNames(c.sess.identity.user, call.prefixes) {
+		return resp.Err(resp.ErrKeyDenied)
+	}
+	if id := call.want.redirect; id != 0 {
+		if target := c.redirectTarget(id); target == nil || !target.pushes.openInbox() {
+			return resp.Err(resp.ErrRedirectNone)
+		}
+	}
+	c.pushes.openInbox() // fails only on a closed connection, which needs no inbox
+	c.sess.track.start(call.want, call.prefixes)
+	return resp.OK
+}
+
+// redirectTarget returns the connection with the given ID, or nil if that connection may not
+// receive c's invalidations. A restricted user must not redirect invalidations to another user's
+// client, because a flood of them could disconnect that client.
+func (c *client) redirectTarget(id int64) *client {
+	target, u := c.srv.client(id), c.sess.identity.user
+	if target == nil || target.info.login.Load().name != c.User() && (u == nil || !u.Unrestricted()) {
+		return nil
+	}
+	return target
+}
+
+// canSeeKeyNames reports whether u may see all key names that start with any of the given prefixes.
+// An empty list matches all keys. Key names are sensitive because they often contain tokens.
+func canSeeKeyNames(u *acl.User, prefixes []string) bool {
+	if len(prefixes) == 0 {
+		return u.Covers("")
+	}
+	return !slices.ContainsFunc(prefixes, func(p string) bool { return !u.Covers(p) })
+}
+
+// parse parses the options. It calls exists to check that the REDIRECT target is a valid client ID.
+func (t *trackingArgs) parse(options [][]byte, exists func(id int64) bool) error {
+	for i := 0; i < len(options); i++ {
+		more := i+1 < len(options)
+		switch name := strings.ToUpper(string(options[i])); {
+		case name == "BCAST":
+			t.want.broadcast = true
+		case name == "OPTIN":
+			t.want.optIn = true
+		case name == "OPTOUT":
+			t.want.optOut = true
+		case name == "NOLOOP":
+			t.want.noLoop = true
+		case name == "PREFIX" && more:
+			i++
+			t.prefixes = append(t.prefixes, string(options[i]))
+		case name == "REDIRECT" && more:
+			i++
+			if err := t.redirectTo(options[i], exists); err != nil {
+				return err
+			}
+		default:
+			return resp.ErrSyntax
+		}
+	}
+	return nil
+}
+
+func (t *trackingArgs) redirectTo(arg []byte, exists func(id int64) bool) error {
+	if t.redirected {
+		return resp.ErrRedirectTwice
+	}
+	id, err := resp.ParseInt(arg)
+	if err != nil {
+		return err
+	}
+	if !exists(id) {
+		return resp.ErrRedirectNone
+	}
+	t.redirected, t.want.redirect = true, id
+	return nil
+}
+
+// validate checks the options against each other and against the client's current tracking state,
+// in the same order as Redis.
+func (t *trackingArgs) validate(was *trackOptions, prefixes []string) error {
+	want := &t.want
+	switch {
+	case !want.broadcast && len(t.prefixes) > 0:
+		return resp.ErrPrefixNeedsBroadcast
+	case was.on && was.broadcast != want.broadcast:
+		return resp.ErrSwitchBroadcast
+	case want.broadcast && (want.optIn || want.optOut):
+		return resp.ErrBroadcastOpt
+	case want.optIn && want.optOut:
+		return resp.ErrOptBoth
+	case want.optIn && was.optOut, want.optOut && was.optIn:
+		return resp.ErrSwitchOpt
+	case want.broadcast:
+		return checkPrefixes(t.prefixes, prefixes)
+	}
+	return nil
+}
+
+func checkPrefixes(prefixes, have []string) error {
+	if len(have)+len(prefixes) > maxPrefixes {
+		return resp.ErrTooManyPrefixes
+	}
+	for i, p := range prefixes {
+		if len(p) > maxPrefix {
+			return resp.ErrPrefixTooLong
+		}
+		if other, found := findOverlap(p, have); found {
+			return resp.PrefixOverlap(p, "an existing", other)
+		}
+		if other, found := findOverlap(p, prefixes[i+1:]); found {
+			return resp.PrefixOverlap(p, "another provided", other)
+		}
+	}
+	return nil
+}
+
+// clientCaching overrides OPTIN or OPTOUT for the next command or transaction.
+func clientCaching(c *client, args [][]byte) resp.Value {
+	t := &c.sess.track
+	switch {
+	case !t.on:
+		return resp.Err(resp.ErrCaching)
+	case command.IsKeyword(args[2], "YES"):
+		if !t.optIn {
+			return resp.Err(resp.ErrCachingYes)
+		}
+	case command.IsKeyword(args[2], "NO"):
+		if !t.optOut {
+			return resp.Err(resp.ErrCachingNo)
+		}
+	default:
+		return resp.Err(resp.ErrSyntax)
+	}
+	t.caching = true
+	return resp.OK
+}
+
+func clientTrackingInfo(c *client, _ [][]byte) resp.Value {
+	t := &c.sess.track
+	have, broken, _ := c.srv.tracking.Tracking(c.id)
+	var flags []resp.Value
+	add := func(is bool, name string) {
+		if is {
+			flags = append(flags, resp.BulkString(name))
+		}
+	}
+	add(t.on, "on")
+	add(!t.on, "off")
+	add(t.broadcast, "bcast")
+	add(t.optIn, "optin")
+	add(t.optIn && t.caching, "caching-yes")
+	add(t.optOut, "optout")
+	add(t.optOut && t.caching, "caching-no")
+	add(t.noLoop, "noloop")
+	add(broken, "broken_redirect")
+	return resp.Map(
+		resp.BulkString("flags"), resp.Set(flags...),
+		resp.BulkString("redirect"), clientGetRedir(c, nil),
+		resp.BulkString("prefixes"), resp.Array(resp.BulkStrings(have.Prefixes)...),
+	)
+}
+
+// clientGetRedir returns the ID of the client that receives this connection's invalidations: 0 if
+// they are not redirected, -1 if tracking is off.
+func clientGetRedir(c *client, _ [][]byte) resp.Value {
+	t := &c.sess.track
+	if !t.on {
+		return resp.Int(-1)
+	}
+	return resp.Int(t.redirect)
+}
+
+func trackingSpecs() []*command.Spec {
+	track := clientSub("tracking", -3, 0, "6.0.0", clientTracking).WithDocs(
+		"<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
+		"Enables or disables invalidation messages for client-side caching.")
+	track.Complexity = "O(1). Some options may introduce additional complexity."
+	return slices.Clip([]*command.Spec{
+		clientSub("caching", 3, 0, "6.0.0", clientCaching).WithDocs("<YES | NO>", "Controls whether the keys read by the next command are tracked."),
+		clientSub("getredir", 2, 0, "6.0.0", clientGetRedir).WithDocs("", "Returns the ID of the client that receives the connection's invalidation messages."),
+		track,
+		clientSub("trackinginfo", 2, 0, "6.2.0", clientTrackingInfo).WithDocs("", "Returns the connection's tracking settings."),
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/testkit/decode"
@@ -268,7 +269,7 @@ func TestLoginsAreCheckedWhenTheClustersUsersAreKnown(t *testing.T) {
 // P7: A node's user set is stale while the node is starting or partitioned from the master. A login
 // with an outdated password is revoked once the node catches up. Valid logins persist, as in Redis.
 func TestLoginWithStalePasswordIsRevoked(t *testing.T) {
-	for _, role := range []respserver.Role{{Loading: true}, {}} {
+	for _, role := range []topology.Role{{Loading: true}, {}} {
 		users := new(swappableUsers)
 		users.Store(respserver.PortUsers("old"))
 		r := start(t, func(c *respserver.Config) { c.Users = users })
@@ -278,7 +279,7 @@ func TestLoginWithStalePasswordIsRevoked(t *testing.T) {
 		users.Store(respserver.PortUsers("new"))
 		valid := r.dial(t)
 		valid.want("AUTH new", "OK")
-		r.node.setRole(respserver.Role{LinkUp: true})
+		r.node.setRole(topology.Role{LinkUp: true})
 		stale.want("GET a", "!NOAUTH Authentication required.")
 		stale.wantClosed()
 		valid.want("GET a", "null")

@@ -43,7 +43,7 @@ var dependencies = map[string][]string{
 	"github.com/hashicorp/raft-wal":         {"internal/consensus/raftlog", "internal/consensus/walfs"},
 	"github.com/klauspost/compress":         {"internal/ops/backup"},
 	"github.com/minio/minio-go/v7":          {"internal/ops/backup"},
-	"github.com/prometheus/client_golang":   {"respserver", "internal/ops", "internal/node"},
+	"github.com/prometheus/client_golang":   {"internal/frontend/exporter", "internal/ops", "internal/node"},
 	"github.com/prometheus/client_model":    nil,
 	"github.com/prometheus/common":          nil,
 	"github.com/spf13/cobra":                {"cmd"},
@@ -53,7 +53,7 @@ var dependencies = map[string][]string{
 	"github.com/zeebo/xxh3":                 {"store", "internal/command", "internal/redis/collection"},
 	"go.etcd.io/bbolt":                      {"internal/consensus/raftlog"},
 	"golang.org/x/crypto":                   {"cmd", "internal/security", "internal/consensus"},
-	"golang.org/x/sys":                      {"cmd", "respserver", "internal"},
+	"golang.org/x/sys":                      {"cmd", "internal"},
 }
 
 // core lists the packages of the deterministic core, whose results must depend only on the

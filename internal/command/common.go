@@ -145,7 +145,8 @@ func is(arg []byte, keyword string) bool {
 	return true
 }
 
-func equalFold(arg []byte, keyword string) bool {
+// IsKeyword reports whether arg equals the keyword, ignoring the case of ASCII letters.
+func IsKeyword(arg []byte, keyword string) bool {
 	if len(arg) != len(keyword) {
 		return false
 	}

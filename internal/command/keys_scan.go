@@ -270,7 +270,7 @@ func (p *page) reply(next uint64) resp.Value {
 }
 
 func (op *scanOp) ofType(e *store.Entry) bool {
-	return op.typ == nil || equalFold(op.typ, e.Type().String())
+	return op.typ == nil || IsKeyword(op.typ, e.Type().String())
 }
 
 // randomKeyTries limits how many keys RANDOMKEY samples while looking for one that the user may

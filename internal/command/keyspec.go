@@ -110,7 +110,7 @@ func (k *Keys) begin(args [][]byte) (pos int, ok bool) {
 		start, by = len(args)+k.First, -1
 	}
 	for i := start; i > 0 && i < len(args); i += by {
-		if equalFold(args[i], k.Keyword) {
+		if IsKeyword(args[i], k.Keyword) {
 			return i + 1, true
 		}
 	}

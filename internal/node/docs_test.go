@@ -13,9 +13,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/exporter"
 	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 var rewrite = flag.Bool("rewrite", false, "regenerate the generated documents")
@@ -74,7 +74,7 @@ func describeMetrics(t testing.TB) map[string][2]string {
 	t.Helper()
 	descs := make(chan *prometheus.Desc, 1000)
 	monitor.Describe(descs)
-	respserver.New(respserver.Config{Table: tables(t)["data"]}).Collector().Describe(descs)
+	exporter.New(nil).Describe(descs)
 	close(descs)
 	all := map[string][2]string{}
 	for d := range descs {

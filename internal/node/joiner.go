@@ -12,20 +12,21 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/join"
 	"github.com/holdfast/holdfast/internal/ha/registry"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // joiner implements REPLICAOF and tells other nodes how to join this node's cluster.
 type joiner struct{ n *Node }
 
-var _ respserver.Joiner = joiner{}
+var _ nodeapi.Joiner = joiner{}
 
-func (j joiner) Contact() respserver.Contact {
+func (j joiner) Contact() topology.Contact {
 	v, own := j.n.raft.View(), j.n.settings.Config()
-	c := respserver.Contact{ID: v.Self, RunID: j.n.members.Self().RunID, Cluster: v.Cluster}
+	c := topology.Contact{ID: v.Self, RunID: j.n.members.Self().RunID, Cluster: v.Cluster}
 	if j.n.raft.Addr() != nil {
 		c.Addr = cmp.Or(j.n.raft.AdvertisedAddr(), own.AdvertisedRaft())
 	}

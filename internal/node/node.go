@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/consensus/crashloop"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/frontend/blocking"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/frontend/notify"
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
@@ -104,7 +105,7 @@ type Node struct {
 	channels  *pubsub.Hub             // Pub/Sub on the data port
 	messages  *notify.Feed            // publishes messages from the log to channels
 	tracked   *tracking.Table         // keys tracked for client-side caching
-	waits     *respserver.Waiters     // blocked clients
+	waits     *blocking.Waiters       // blocked clients
 	cluster   discovery.ClusterSource // topology for Redis Cluster clients
 	options   *discovery.Options
 	discovery *discovery.Source
@@ -245,7 +246,7 @@ func (n *Node) buildInMemory(c *config.Config) {
 		}
 	})
 	n.tracked = tracking.New(tracking.Limits{})
-	n.waits = respserver.NewWaiters(respserver.WaitersConfig{
+	n.waits = blocking.New(blocking.Config{
 		Process: n.processID, End: n.endWait, Timeouts: &n.scripts.Timeouts,
 	})
 	n.files = limits.ClientFiles()

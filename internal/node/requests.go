@@ -7,10 +7,10 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // The requests that a node can send to the master.
@@ -93,7 +93,7 @@ func (n *Node) serveSettings(ctx context.Context, args []string) error {
 // user's current permissions. Such requests are rejected while this node is loading, because its
 // copy of the ACL users may be stale.
 func (n *Node) callMaster(ctx context.Context, args ...string) (index uint64, err error) {
-	if by, known := respserver.CallerFromContext(ctx); known {
+	if by, known := nodeapi.CallerFromContext(ctx); known {
 		if n.roles.Role().Loading {
 			return 0, resp.ErrLoading
 		}

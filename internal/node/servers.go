@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
+	"github.com/holdfast/holdfast/internal/frontend/infoapi"
 	"github.com/holdfast/holdfast/internal/ha/discovery"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ops/monitor"
@@ -31,7 +32,7 @@ func logTable() (*command.Table, error) {
 func dataTable(src clusterapi.Source, admin *adminapi.Config) (*command.Table, error) {
 	var table *command.Table
 	table, err := command.Join(
-		command.DataSpecs(respserver.MemorySpecs()...),
+		command.DataSpecs(infoapi.MemorySpecs()...),
 		command.SessionSpecs(),
 		command.InternalSpecs(),
 		command.TableSpecs(func() *command.Table { return table }),
@@ -42,7 +43,7 @@ func dataTable(src clusterapi.Source, admin *adminapi.Config) (*command.Table, e
 		command.PublishSpecs(),
 		respserver.ServerSpecs(),
 		adminapi.Commands(admin),
-		respserver.ClusterSpecs(clusterapi.Commands(src)...),
+		clusterapi.Commands(src),
 	)
 	return table, err
 }
@@ -67,7 +68,7 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 		n.log.Warn("scripts can still call renamed commands by their original names; block them with ACL rules such as -flushall", "commands", strings.Join(names, " "))
 	}
 	dataTuning, sentinelTuning := n.tunings(cfg)
-	self := respserver.Identity{
+	self := infoapi.Identity{
 		Version: n.version, RedisVersion: command.RedisVersion, Supervised: n.supervisor,
 		RunID: n.members.Self().RunID, NodeID: n.members.Self().ID, Port: cmp.Or(cfg.Port, cfg.TLS.Port),
 		Ephemeral: cfg.Ephemeral,
@@ -123,7 +124,7 @@ func (n *Node) adminConfig() adminapi.Config {
 	}
 }
 
-func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self respserver.Identity, tuning respserver.RuntimeConfig) respserver.Config {
+func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self infoapi.Identity, tuning respserver.RuntimeConfig) respserver.Config {
 	return respserver.Config{
 		Table:       table,
 		Renamed:     cfg.Renamed,

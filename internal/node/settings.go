@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/ops/limits"
@@ -24,7 +25,7 @@ type configCommand struct {
 	n *Node
 }
 
-var _ respserver.Settings = configCommand{}
+var _ nodeapi.Settings = configCommand{}
 
 // Set changes the settings atomically. If leadership is lost or ctx is canceled during a change to
 // replicated settings, the outcome is unknown.

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/crashloop"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
+	"github.com/holdfast/holdfast/internal/frontend/notify"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/ops/backup"
@@ -23,7 +24,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -38,7 +38,7 @@ func (n *Node) openState(cfg *config.Config, args *Config, table *command.Table)
 		Log:        n.log,
 		Sink:       n,
 		Guard:      n.crashLoop,
-		Watch:      []raftfsm.Watcher{respserver.NewInvalidator(n.tracked), n.messages, n.waits},
+		Watch:      []raftfsm.Watcher{notify.NewInvalidator(n.tracked), n.messages, n.waits},
 		OnSettings: func(s store.Settings) { n.messages.Select(s.NotifyEvents) },
 		Waits:      n.waits,
 		Called: func(by int64, c *command.Call, reply resp.Value, work int64) {

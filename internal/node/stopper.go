@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/wake"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // stopper stops a node from within, on SHUTDOWN, REPLICAOF or a fatal error.
@@ -63,7 +63,7 @@ const saveTimeout = 5 * time.Minute
 
 // shutdown implements SHUTDOWN, which acts like SIGTERM. It takes a snapshot only on request,
 // because the log already holds all data.
-func (s *stopper) shutdown(mode respserver.ShutdownMode) error {
+func (s *stopper) shutdown(mode nodeapi.ShutdownMode) error {
 	if mode.Abort {
 		return resp.ErrNoShutdown
 	}

@@ -8,7 +8,6 @@ package adminapi
 
 import (
 	"context"
-	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
@@ -68,11 +67,9 @@ const adminFlags = command.FlagAdmin | command.FlagNoScript | command.FlagStale
 // stateSpec returns the spec of a subcommand that depends on the replicated state and is therefore
 // rejected while the node is loading.
 func stateSpec(name string, arity int, syntax, summary string, h handler) *command.Spec {
-	return &command.Spec{
-		Name: name, Arity: arity, Flags: adminFlags | command.FlagNoMulti, Since: "1.0.0", Group: "server",
-		Complexity: "O(1)", Syntax: syntax, Summary: summary, Newer: true, PerNode: true,
-		Do: command.Locally(func(c command.Conn, args [][]byte) resp.Value { return h(c.(Conn), args) }),
-	}
+	s := command.LocalSpec(name, arity, adminFlags|command.FlagNoMulti, "1.0.0", h).WithDocs(syntax, summary)
+	s.Newer, s.PerNode = true, true
+	return s
 }
 
 // nodeSpec is like stateSpec, but the subcommand is also allowed while the node is loading.
@@ -89,17 +86,10 @@ func durable(s *command.Spec) *command.Spec {
 }
 
 func container(name, summary string, sub ...*command.Spec) *command.Spec {
-	s := &command.Spec{
-		Name: name, Arity: -2, Group: "server", Since: "1.0.0", Complexity: "Depends on subcommand.",
-		Summary: summary, Newer: true, Sub: sub,
-	}
-	help := command.HelpSpec(s, "1.0.0")
-	help.Newer = true
-	s.Sub = append(s.Sub, help)
+	s := command.ContainerSpec(name, "1.0.0", "1.0.0", summary, sub...)
+	s.Newer, s.Sub[len(sub)].Newer = true, true
 	return s
 }
-
-func isKeyword(arg []byte, keyword string) bool { return strings.EqualFold(string(arg), keyword) }
 
 func statusReply(pairs []Pair) resp.Value {
 	elems := make([]resp.Value, 0, 2*len(pairs))

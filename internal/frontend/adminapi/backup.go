@@ -3,6 +3,7 @@ package adminapi
 import (
 	"context"
 
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -45,7 +46,7 @@ func (a api) raftRead(c Conn, args [][]byte) resp.Value {
 	}
 	pos, err := resp.ParseInt(args[len(args)-1])
 	switch {
-	case len(args) == 4 && isKeyword(args[2], "STATE") && err == nil && pos >= 0:
+	case len(args) == 4 && command.IsKeyword(args[2], "STATE") && err == nil && pos >= 0:
 		chunk, err := src.ReadSnapshot(c.Context(), pos)
 		if err != nil {
 			return resp.Err(err)

@@ -52,7 +52,7 @@ func (o *Options) parse(args [][]byte, allowed string) error {
 next:
 	for _, arg := range args {
 		for keyword := range strings.FieldsSeq(allowed) {
-			if isKeyword(arg, keyword) {
+			if command.IsKeyword(arg, keyword) {
 				*flags[keyword] = true
 				continue next
 			}
@@ -103,9 +103,9 @@ func (a api) withOptions(allowed string, run func(ctx context.Context, o Options
 func (a api) importStart(ctx context.Context, args [][]byte) (string, error) {
 	var from ImportSource
 	switch {
-	case len(args) >= 3 && isKeyword(args[0], "SENTINEL") && len(args[2]) > 0:
+	case len(args) >= 3 && command.IsKeyword(args[0], "SENTINEL") && len(args[2]) > 0:
 		from.Addr, from.Name, args = string(args[1]), string(args[2]), args[3:]
-	case len(args) >= 2 && isKeyword(args[0], "CLUSTER"):
+	case len(args) >= 2 && command.IsKeyword(args[0], "CLUSTER"):
 		from.Addr, from.Cluster, args = string(args[1]), true, args[2:]
 	default:
 		from.Addr, args = string(args[0]), args[1:]

@@ -49,7 +49,7 @@ func (a api) raftStatus(c Conn, args [][]byte) resp.Value {
 	switch {
 	case len(args) > 3:
 		return resp.Err(resp.Arity("raft|status"))
-	case len(args) == 3 && !isKeyword(args[2], "JSON"):
+	case len(args) == 3 && !command.IsKeyword(args[2], "JSON"):
 		return resp.Err(resp.ErrSyntax)
 	case len(args) == 3:
 		return resp.Bulk(a.cfg.StatusJSON(c.Context()))
@@ -116,7 +116,7 @@ func (a api) raftSkip(c Conn, args [][]byte) resp.Value {
 	}
 	var without []string
 	if len(args) > 3 {
-		if len(args) == 4 || !isKeyword(args[3], "WITHOUT") {
+		if len(args) == 4 || !command.IsKeyword(args[3], "WITHOUT") {
 			return resp.Err(resp.ErrSyntax)
 		}
 		for _, id := range args[4:] {

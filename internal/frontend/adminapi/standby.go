@@ -95,7 +95,7 @@ func (a api) standbyStart(ctx context.Context, args [][]byte) (string, error) {
 // promote implements STANDBY PROMOTE. SINCE takes a timestamp as reported by STANDBY STATUS.
 func (a api) promote(ctx context.Context, args [][]byte) (string, error) {
 	var o Options
-	if len(args) > 1 && isKeyword(args[0], "SINCE") {
+	if len(args) > 1 && command.IsKeyword(args[0], "SINCE") {
 		at, err := time.Parse(time.RFC3339, string(args[1]))
 		if err != nil {
 			return "", resp.ErrSyntax

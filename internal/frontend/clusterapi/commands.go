@@ -17,8 +17,8 @@ type Source interface {
 	ID() string
 }
 
-// Commands returns the CLUSTER subcommands that describe nodes.
-func Commands(src Source) []*command.Spec {
+// nodeSpecs returns the CLUSTER subcommands that describe nodes.
+func nodeSpecs(src Source) []*command.Spec {
 	const nodes = "O(N) where N is the total number of Cluster nodes"
 	const lines = "Lists the replicas of a master, one per line."
 	a, random := api{src}, []string{"nondeterministic_output"}
@@ -64,7 +64,7 @@ func Commands(src Source) []*command.Spec {
 		},
 	}
 	for _, s := range list {
-		s.Group, s.Flags = "cluster", s.Flags|command.FlagStale
+		s.Group, s.Flags = Group, s.Flags|command.FlagStale
 	}
 	return list
 }

@@ -1,6 +1,6 @@
 // Package clusterapi presents the nodes as a Redis Cluster with one shard that owns all slots
-// (redis.io/docs/reference/cluster-spec). It implements the CLUSTER subcommands that describe the
-// topology, building their replies from a View. It does not depend on Raft, sockets or clocks.
+// (redis.io/docs/reference/cluster-spec). It implements the Redis Cluster commands, building the
+// replies that describe the topology from a View. It does not depend on Raft or sockets.
 package clusterapi
 
 import (

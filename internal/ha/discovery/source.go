@@ -9,11 +9,11 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/infoapi"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/sentinelapi"
 	"github.com/holdfast/holdfast/store/primacy"
 )
@@ -64,8 +64,8 @@ func (s *Source) StableView() *cluster.View {
 }
 
 // Info returns the Sentinel port's INFO data, which has only the Sentinel section.
-func (s *Source) Info() respserver.Info {
-	return respserver.Info{Sentinel: func(tls bool) string {
+func (s *Source) Info() infoapi.Info {
+	return infoapi.Info{Sentinel: func(tls bool) string {
 		v := s.View()
 		return sentinelapi.InfoSection(v.ForClient(tls))
 	}}

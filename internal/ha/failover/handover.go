@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
+	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -101,7 +102,7 @@ func (h *handover) runStep(ctx context.Context, step mastership.Step) mastership
 	case mastership.Settling:
 		done.Result = h.settle() //nolint:contextcheck // ctx may be canceled
 	case mastership.Moving:
-		s.cfg.Delays.Record(respserver.EventHandover, clock.Mono()-h.pausedAt)
+		s.cfg.Delays.Record(latency.EventHandover, clock.Mono()-h.pausedAt)
 		h.moveClients(context.WithoutCancel(ctx))
 	}
 	if err != nil {

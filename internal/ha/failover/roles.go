@@ -13,11 +13,11 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -25,7 +25,7 @@ import (
 type State struct {
 	mastership.State
 	View cluster.View
-	Role respserver.Role
+	Role topology.Role
 }
 
 // CutOff reports whether this replica may be missing the master's writes: either the last known
@@ -105,7 +105,7 @@ func (r *Roles) OnTick(fn func()) { r.onTick = append(r.onTick, fn) }
 func (r *Roles) State() *State { return r.current.Load() }
 
 // Role returns the current role. It costs two atomic loads.
-func (r *Roles) Role() respserver.Role {
+func (r *Roles) Role() topology.Role {
 	role := r.current.Load().Role
 	role.Loading = role.Loading || r.cfg.Store.Unloaded()
 	return role
@@ -167,7 +167,7 @@ func (r *Roles) awaitingUsers() bool { return r.cfg.Store.Users() == nil }
 
 func (r *Roles) derive(s mastership.State, v cluster.View) *State {
 	master := s.Master()
-	role := respserver.Role{
+	role := topology.Role{
 		Master:            master,
 		Loading:           !v.Ready && !master || r.awaitingUsers(),
 		DiskLow:           master && v.Pressure.DiskShort,

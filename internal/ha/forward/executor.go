@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/crash"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -26,7 +26,7 @@ type ExecutorConfig struct {
 	Log      *slog.Logger
 
 	Confirm     func(ctx context.Context) error // confirms this node's leadership
-	Role        func() respserver.Role
+	Role        func() topology.Role
 	ServingTerm func() uint64 // 0 unless this node is the master
 	NoMemory    func() error  // non-nil if writes that add data must be rejected
 	Throttled   func(c *command.Call) bool

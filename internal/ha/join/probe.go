@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // Prober identifies the server behind a data port. Like a Redis replica, it authenticates as
@@ -36,8 +36,8 @@ const (
 
 // Server is the result of a probe.
 type Server struct {
-	Kind               Kind
-	respserver.Contact // set only for KindHoldfast
+	Kind             Kind
+	topology.Contact // set only for KindHoldfast
 }
 
 const (
@@ -85,7 +85,7 @@ func (p *Prober) exchange(conn net.Conn) (Server, error) {
 		return Server{}, err
 	}
 	// Continue after a failed AUTH, because the port may have no password.
-	reply, err := call("REPLCONF", respserver.ContactOption, "1")
+	reply, err := call("REPLCONF", topology.ContactOption, "1")
 	if err != nil {
 		return Server{}, err
 	}
@@ -95,7 +95,7 @@ func (p *Prober) exchange(conn net.Conn) (Server, error) {
 // classify interprets the reply to REPLCONF. login is the reply to AUTH, if that command was sent.
 func classify(reply, login resp.Value, role func() (resp.Value, error)) (Server, error) {
 	if !reply.IsError() {
-		c, err := respserver.ParseContact(reply)
+		c, err := topology.ParseContact(reply)
 		return Server{KindHoldfast, c}, err
 	}
 	text := string(reply.Bytes())

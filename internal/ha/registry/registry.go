@@ -15,9 +15,9 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/sentinelapi"
 	"github.com/holdfast/holdfast/store"
 )
@@ -82,8 +82,8 @@ func (e *Entry) SentinelAddr() sentinelapi.Addr {
 }
 
 // ClusterAddr returns the address for Redis Cluster clients.
-func (e *Entry) ClusterAddr() respserver.Endpoint {
-	return respserver.Endpoint{
+func (e *Entry) ClusterAddr() topology.Endpoint {
+	return topology.Endpoint{
 		Host: cmp.Or(e.ClusterHost, e.DataHost), Port: cmp.Or(e.ClusterPort, e.ClusterTLS), TLSPort: e.ClusterTLS,
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"encoding/hex"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // Replication reports replication progress for ROLE, INFO and WAIT.
@@ -21,7 +21,7 @@ func NewReplication(raft *cluster.Node, fsm *raftfsm.FSM, r *Registry) Replicati
 	return Replication{raft, fsm, r}
 }
 
-var _ respserver.Replication = Replication{}
+var _ topology.Replication = Replication{}
 
 // Index returns a log index that covers every reply this node has sent.
 func (r Replication) Index() uint64 { return r.fsm.RepliedIndex() }
@@ -38,16 +38,16 @@ func (r Replication) History() string {
 }
 
 // Replicas returns the state of the peers, sorted by ID.
-func (r Replication) Replicas() []respserver.ReplicaState {
+func (r Replication) Replicas() []topology.ReplicaState {
 	v := r.raft.View()
-	var list []respserver.ReplicaState
+	var list []topology.ReplicaState
 	for i := range v.Peers {
 		p := &v.Peers[i]
 		m, ok := r.registry.Lookup(&v, p.ID)
 		if !ok {
 			continue
 		}
-		list = append(list, respserver.ReplicaState{
+		list = append(list, topology.ReplicaState{
 			Host: m.DataHost, Port: m.DataPort, TLSPort: m.DataTLS, Cluster: m.ClusterAddr(),
 			Acked: r.raft.Acked(p.ID), Lag: int(p.Age.Seconds()), Up: p.Contact,
 		})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/aclapi"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/redis/acl"
@@ -69,8 +70,8 @@ func New(cfg Config) *Manager {
 func (u *Manager) Saved(list *acl.Users) { u.configured.Store(list.Interim()) }
 
 var (
-	_ respserver.Users    = (*Manager)(nil)
-	_ respserver.UserFile = (*Manager)(nil)
+	_ respserver.Users = (*Manager)(nil)
+	_ aclapi.UserFile  = (*Manager)(nil)
 )
 
 // Users returns the users in effect on this node.
@@ -270,7 +271,7 @@ func (u *Manager) Permit(name, command string) error {
 }
 
 // File returns the implementation of ACL LOAD and ACL SAVE, or nil if aclfile is not set.
-func (u *Manager) File() respserver.UserFile {
+func (u *Manager) File() aclapi.UserFile {
 	if u.cfg.Settings.Config().ACLFile == "" {
 		return nil
 	}

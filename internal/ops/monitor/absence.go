@@ -5,7 +5,6 @@ import (
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/redis/latency"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // absence measures how long this node is without a master, from its last contact with the old
@@ -27,7 +26,7 @@ func (a *absence) observe(v *cluster.View, now time.Duration, delays *latency.Ev
 		lastContact -= p.Age
 	}
 	if a.master != "" && (a.absent || a.master != v.Leader) {
-		delays.Record(respserver.EventNoMaster, now-a.seen)
+		delays.Record(latency.EventNoMaster, now-a.seen)
 	}
 	a.master, a.seen, a.absent = v.Leader, lastContact, false
 }

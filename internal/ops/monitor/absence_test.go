@@ -6,7 +6,6 @@ import (
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/redis/latency"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // A period without a master starts at the last contact with the old master and is recorded when it
@@ -31,7 +30,7 @@ func TestAbsenceStartsAtLastContact(t *testing.T) {
 	} {
 		v := cluster.View{Leader: at.master, Peers: []cluster.PeerView{{ID: at.master, Age: at.age}}}
 		a.observe(&v, at.now, delays)
-		if _, longest := delays.History(respserver.EventNoMaster); longest != at.longest {
+		if _, longest := delays.History(latency.EventNoMaster); longest != at.longest {
 			t.Errorf("at %v: %v, want %v", at.now, longest, at.longest)
 		}
 	}

@@ -56,7 +56,7 @@ type history struct {
 func (m *Monitor) Run(ctx context.Context) error {
 	for {
 		p := m.measure()
-		commands, durations := m.servers.Data.CommandTotals()
+		commands, durations := m.servers.Data.Reporter().Activity.CommandTotals()
 		m.history.add(p, totals{m.cfg.Clock.Boot(), commands, durations})
 		next := time.Unix(p.At, 0).Add(historyInterval)
 		if !clock.Sleep(ctx, min(next.Sub(time.UnixMilli(m.cfg.FSM.Time())), 2*historyInterval)) {

@@ -4,37 +4,38 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/infoapi"
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
-var _ respserver.InfoSource = (*Monitor)(nil)
+var _ infoapi.Source = (*Monitor)(nil)
 
 // Info returns the node-level data for INFO on the data port.
-func (m *Monitor) Info() respserver.Info {
+func (m *Monitor) Info() infoapi.Info {
 	v, stats, c := m.cfg.Raft.View(), m.cfg.FSM.Stats(), m.cfg.Settings.Config()
 	current := m.storeStats()
-	info := respserver.Info{
+	info := infoapi.Info{
 		Store:         current.stats,
 		Expired:       int64(stats.Expired),
 		ExpiredFields: int64(stats.ExpiredFields),
 		Evicted:       int64(stats.Evicted),
-		Memory:        respserver.MemoryLimits{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: m.cfg.Memory.Limit()},
+		Memory:        infoapi.MemoryLimits{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: m.cfg.Memory.Limit()},
 		Raft:          raftLines(&v, m.cfg.FSM, current.digest, m.cfg.Members.Self().Level),
 		TLS:           tlsInfo(m.cfg.Certs),
 	}
 	if m.cfg.SettingsCheck.Overridden() {
-		info.Extra = append(info.Extra, respserver.Pair{Name: "settings_differ_from_cluster", Value: "1"})
+		info.Extra = append(info.Extra, config.Setting{Name: "settings_differ_from_cluster", Value: "1"})
 	}
 	if names := m.cfg.SettingsCheck.Mismatched(); len(names) > 0 {
-		info.Extra = append(info.Extra, respserver.Pair{Name: "settings_differ_between_nodes", Value: strings.Join(names, ",")})
+		info.Extra = append(info.Extra, config.Setting{Name: "settings_differ_between_nodes", Value: strings.Join(names, ",")})
 	}
 	if names := m.cfg.Store.Policies().Names(); len(names) > 0 { // for a standby's preflight check
-		info.Extra = append(info.Extra, respserver.Pair{Name: "session_policies", Value: strings.Join(names, ",")})
+		info.Extra = append(info.Extra, config.Setting{Name: "session_policies", Value: strings.Join(names, ",")})
 	}
 	return info
 }
@@ -54,12 +55,12 @@ func (m *Monitor) storeStats() storeStats {
 
 // raftLines returns the Raft section of INFO. The highest apply level that this release supports is
 // passed in supported.
-func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) []respserver.Pair {
+func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) []config.Setting {
 	role := "follower"
 	if v.Local.RaftLeader {
 		role = "leader"
 	}
-	lines := []respserver.Pair{
+	lines := []config.Setting{
 		{Name: "raft_node_id", Value: v.Self},
 		{Name: "raft_role", Value: role},
 		{Name: "raft_state", Value: v.Local.State},
@@ -76,7 +77,7 @@ func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) 
 	}
 	for i := range v.Peers {
 		p := &v.Peers[i]
-		lines = append(lines, respserver.Pair{
+		lines = append(lines, config.Setting{
 			Name:  "raft_peer" + strconv.Itoa(i),
 			Value: "id=" + p.ID + ",addr=" + p.Addr + ",contact=" + decimal.FormatBool(p.Contact) + ",applied=" + strconv.FormatUint(p.Applied, 10),
 		})
@@ -85,7 +86,7 @@ func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) 
 }
 
 // tlsInfo returns the TLS section of INFO, with the field names that Valkey uses.
-func tlsInfo(p *certs.Ports) (lines []respserver.Pair) {
+func tlsInfo(p *certs.Ports) (lines []config.Setting) {
 	for _, port := range []struct {
 		prefix   string
 		reloader *certs.Reloader
@@ -96,8 +97,8 @@ func tlsInfo(p *certs.Ports) (lines []respserver.Pair) {
 		for _, e := range port.reloader.Expiries() {
 			name := port.prefix + e.Kind + "_cert_"
 			lines = append(lines,
-				respserver.Pair{Name: name + "serial", Value: e.Serial},
-				respserver.Pair{Name: name + "expires_in_seconds", Value: strconv.Itoa(int(e.Left.Seconds()))})
+				config.Setting{Name: name + "serial", Value: e.Serial},
+				config.Setting{Name: name + "expires_in_seconds", Value: strconv.Itoa(int(e.Left.Seconds()))})
 		}
 	}
 	return lines

@@ -7,7 +7,7 @@ import (
 	"syscall"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/sentinelapi"
 	"github.com/holdfast/holdfast/store/session"
 )
@@ -301,7 +301,7 @@ func (s *sample) votersReached() int {
 	return n
 }
 
-func (s *sample) slaves() (up []respserver.ReplicaState) {
+func (s *sample) slaves() (up []topology.ReplicaState) {
 	if !s.role.Master {
 		return nil
 	}

@@ -8,26 +8,29 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/activity"
+	"github.com/holdfast/holdfast/internal/frontend/exporter"
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
 // sample holds the values for one scrape.
 type sample struct {
 	m        *Monitor
-	role     respserver.Role
+	role     topology.Role
 	view     cluster.View
 	raft     cluster.Stats
 	fsm      raftfsm.Stats
 	applied  uint64
 	proposer raftfsm.ProposerStats
 	store    store.Stats
-	sentinel respserver.Stats
-	saves    respserver.SaveStatus
+	sentinel activity.Stats
+	saves    nodeapi.SaveStatus
 	uptime   float64 // seconds
 	wall     float64 // Unix time in seconds
 	steering raftfsm.Steering
@@ -153,7 +156,7 @@ func (m *Monitor) Registry() *prometheus.Registry {
 	r.MustRegister(m.cfg.Timings.collectors()...)
 	r.MustRegister(
 		newCollector(m),
-		m.servers.Data.Collector(),
+		exporter.New(m.servers.Data.Reporter()),
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/consensus/crashloop"
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/discovery"
@@ -62,7 +63,7 @@ type Config struct {
 	Scripts  *limits.ScriptMonitor
 	Certs    *certs.Ports
 
-	Saves            func() respserver.SaveStatus
+	Saves            func() nodeapi.SaveStatus
 	FailedHandshakes func() int64
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/redis/latency"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // Timings holds the latency histograms. It also reports long durations as LATENCY events.
@@ -43,16 +42,16 @@ func (t *Timings) Observe(onSnapshot func(took time.Duration, err error)) cluste
 	return cluster.Observe{
 		StoreLogs: func(d time.Duration) {
 			t.fsync.Observe(d.Seconds())
-			t.delays.Record(respserver.EventLogSync, d)
+			t.delays.Record(latency.EventLogSync, d)
 		},
 		Round: func(d time.Duration) {
 			t.round.Observe(d.Seconds())
-			t.delays.Record(respserver.EventConfirmation, d)
+			t.delays.Record(latency.EventConfirmation, d)
 		},
 		Snapshot: func(took time.Duration, err error) {
 			if err == nil {
 				t.snapshot.Observe(took.Seconds())
-				t.delays.Record(respserver.EventSnapshot, took)
+				t.delays.Record(latency.EventSnapshot, took)
 			}
 			onSnapshot(took, err)
 		},

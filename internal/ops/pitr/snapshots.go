@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // Snapshots takes snapshots on demand, for SAVE and BGSAVE, and keeps statistics on all of the
@@ -18,18 +18,18 @@ type Snapshots struct {
 	take  func(ctx context.Context) error
 
 	mu      sync.Mutex
-	running int                   // calls to Save in progress
-	last    respserver.SaveStatus // Status fills in the Running and Changes fields
-	applied uint64                // number of applied commands at the last snapshot
+	running int                // calls to Save in progress
+	last    nodeapi.SaveStatus // Status fills in the Running and Changes fields
+	applied uint64             // number of applied commands at the last snapshot
 }
 
-var _ respserver.Persister = (*Snapshots)(nil)
+var _ nodeapi.Persister = (*Snapshots)(nil)
 
 // NewSnapshots returns a Snapshots that uses the given function to take snapshots.
 func NewSnapshots(c clock.Clock, fsm *raftfsm.FSM, take func(context.Context) error) *Snapshots {
 	return &Snapshots{
 		clock: c, fsm: fsm, take: take,
-		last: respserver.SaveStatus{LastUnix: c.WallMilli() / 1000, LastOK: true, LastSeconds: -1},
+		last: nodeapi.SaveStatus{LastUnix: c.WallMilli() / 1000, LastOK: true, LastSeconds: -1},
 	}
 }
 
@@ -63,7 +63,7 @@ func (s *Snapshots) Observe(took time.Duration, err error) {
 }
 
 // Status returns the snapshot statistics.
-func (s *Snapshots) Status() respserver.SaveStatus {
+func (s *Snapshots) Status() nodeapi.SaveStatus {
 	applied := s.fsm.Stats().Commands
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,5 +1,5 @@
 // Package latency records latency spikes, such as slow disk writes, and maintains latency
-// histograms. It is independent of what is being measured.
+// histograms. It does not measure anything itself.
 package latency
 
 import (

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 )
@@ -332,3 +333,15 @@ const (
 	ErrNumKeysValue  = Error("ERR invalid numkeys value")
 	ErrPairCount     = Error("ERR wrong number of key-value pairs")
 )
+
+// ParseTimeout parses a timeout in milliseconds. Zero means no timeout.
+func ParseTimeout(arg []byte) (time.Duration, error) {
+	ms, err := ParseInt(arg)
+	switch {
+	case err != nil || ms > int64(1<<62/time.Millisecond):
+		return 0, ErrTimeout
+	case ms < 0:
+		return 0, ErrTimeoutSign
+	}
+	return time.Duration(ms) * time.Millisecond, nil
+}

@@ -170,6 +170,15 @@ func BulkString(s string) Value { return Value{kind: KindBulk, str: []byte(s)} }
 // BulkInt returns n as a bulk string, which is how Sentinel and CONFIG GET send numbers.
 func BulkInt(n int64) Value { return Value{kind: KindBulk, str: strconv.AppendInt(nil, n, 10)} }
 
+// BulkStrings returns one bulk string reply for each element of strs.
+func BulkStrings(strs []string) []Value {
+	list := make([]Value, len(strs))
+	for i, s := range strs {
+		list[i] = BulkString(s)
+	}
+	return list
+}
+
 // Array returns an array reply. It takes ownership of values.
 func Array(values ...Value) Value { return aggregate(KindArray, values) }
 

@@ -1,0 +1,86 @@
+package nodeapi
+
+import (
+	"context"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+)
+
+// Settings backs the CONFIG command. Errors are sent to the client with the prefix "ERR ", unless
+// they are of type resp.Error.
+type Settings interface {
+	// Get returns the settings that match a case-insensitive glob pattern, sorted by name.
+	Get(pattern string) []config.Setting
+	// Set changes the given settings atomically. If ctx is canceled before Set completes, the
+	// outcome is unknown.
+	Set(ctx context.Context, pairs []config.Setting) error
+	// Rewrite saves the changes made by Set to the configuration file.
+	Rewrite() error
+}
+
+func configSpec() *command.Spec {
+	get := command.LocalSpec("get", -3, command.FlagsAdmin, "2.0.0", configGet).WithDocs("parameter [parameter ...]", "Returns the configuration parameters that match the given patterns.")
+	get.Complexity = "O(N) when N is the number of configuration parameters provided"
+	set := command.LocalSpec("set", -4, command.FlagsAdmin, "2.0.0", configSet).WithDocs("parameter value [parameter value ...]", "Sets configuration parameters at runtime.")
+	set.Complexity, set.Tips = get.Complexity, []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
+	set.Secret = func(args [][]byte, i int) bool { return i%2 == 1 && config.IsSecret(string(args[i-1])) }
+	reset := command.LocalSpec("resetstat", 2, command.FlagsAdmin, "2.0.0", configResetStat).WithDocs("", "Resets the statistics reported by INFO.")
+	rewrite := command.LocalSpec("rewrite", 2, command.FlagsAdmin|command.FlagDurable, "2.8.0", configRewrite).WithDocs("", "Saves changed parameters to the configuration file.")
+	return command.ContainerSpec("config", "2.0.0", "5.0.0", "A container for server configuration commands.", get, set, reset, rewrite)
+}
+
+func configGet(c Conn, args [][]byte) resp.Value {
+	// Limit the number and size of the patterns, because each is matched against every directive. A
+	// request that names all directives (about 10 KiB) still fits.
+	const maxPatterns, maxPatternBytes = 1024, 16 << 10
+	size := 0
+	for _, pattern := range args[2:] {
+		size += len(pattern)
+	}
+	if len(args[2:]) > maxPatterns || size > maxPatternBytes {
+		return resp.Err(resp.ErrConfigPatterns)
+	}
+	seen := make(map[string]bool)
+	var pairs []resp.Value
+	for _, pattern := range args[2:] {
+		for _, p := range c.Node().Settings.Get(string(pattern)) {
+			name := strings.ToLower(p.Name)
+			if seen[name] {
+				continue
+			}
+			seen[name] = true
+			if strings.EqualFold(name, string(pattern)) {
+				name = string(pattern) // Redis echoes the name as the client spelled it
+			}
+			pairs = append(pairs, resp.BulkString(name), resp.BulkString(p.Value))
+		}
+	}
+	return resp.Map(pairs...)
+}
+
+// configSet implements CONFIG SET. It changes either all of the named parameters or none.
+func configSet(c Conn, args [][]byte) resp.Value {
+	if len(args)%2 != 0 {
+		return resp.Err(resp.ErrSyntax)
+	}
+	pairs := make([]config.Setting, 0, len(args)/2-1)
+	for i := 2; i < len(args); i += 2 {
+		pairs = append(pairs, config.Setting{Name: strings.ToLower(string(args[i])), Value: string(args[i+1])})
+	}
+	return c.RunChange(func(ctx context.Context) error { return c.Node().Settings.Set(ctx, pairs) })
+}
+
+func configResetStat(c Conn, _ [][]byte) resp.Value {
+	c.Node().ResetStats()
+	return resp.OK
+}
+
+func configRewrite(c Conn, _ [][]byte) resp.Value {
+	if err := c.Node().Settings.Rewrite(); err != nil {
+		return resp.Err(err)
+	}
+	return resp.OK
+}

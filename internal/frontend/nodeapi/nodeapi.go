@@ -1,0 +1,190 @@
+// Package nodeapi implements the Redis commands that administer a node, such as CONFIG, SHUTDOWN
+// and REPLICAOF. It delegates the work to the interfaces in Config.
+package nodeapi
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+)
+
+// Config holds the components that execute the commands. The Sentinel port sets only Shutdown and
+// Log.
+type Config struct {
+	Settings   Settings
+	Persist    Persister
+	Joiner     Joiner
+	ResetStats func() // implements CONFIG RESETSTAT
+	// Shutdown is called once for each SHUTDOWN command. If it returns nil, the connection closes
+	// without a reply, except after SHUTDOWN ABORT.
+	Shutdown func(mode ShutdownMode) error
+	Log      *slog.Logger
+}
+
+// Conn is the connection that the server passes to this package's handlers.
+type Conn interface {
+	Node() *Config
+	// Context is canceled when the connection closes.
+	Context() context.Context
+	// RunChange calls change on behalf of the client's user and converts the result into a reply.
+	RunChange(change func(ctx context.Context) error) resp.Value
+	CloseUnanswered()
+}
+
+// Commands returns the commands of the data port.
+func Commands() []*command.Spec {
+	lastSave := command.LocalSpec("lastsave", 1, command.FlagsAnytime|command.FlagFast, "1.0.0", lastSave).WithDocs("", "Returns the Unix timestamp of the last completed snapshot.")
+	lastSave.Tips, lastSave.PerNode = []string{"nondeterministic_output"}, true
+	const syntax = "<host port | NO ONE>"
+	const summary = "Joins an empty node to the given node's cluster, or bootstraps a new cluster with NO ONE."
+	// These commands are allowed while loading, because the node has not joined a cluster yet.
+	of := command.LocalSpec("replicaof", 3, command.FlagsAdmin|command.FlagDurable, "5.0.0", replicaOf).WithDocs(syntax, summary)
+	slave := command.LocalSpec("slaveof", 3, command.FlagsAdmin|command.FlagDurable, "1.0.0", replicaOf).WithDocs(syntax, summary)
+	slave.Deprecated, slave.ReplacedBy = "5.0.0", "`REPLICAOF`"
+	return []*command.Spec{lastSave, ShutdownSpec(), configSpec(), of, slave}
+}
+
+// Caller identifies the user and command behind a request to the master. The master uses it to
+// check permissions again, because this node may not have learned of a revocation yet.
+type Caller struct{ User, Command string }
+
+type callerKey struct{}
+
+// WithCaller returns a context that carries c.
+func WithCaller(ctx context.Context, c Caller) context.Context {
+	return context.WithValue(ctx, callerKey{}, c)
+}
+
+// CallerFromContext returns the Caller of a change that Conn.RunChange started. Operations that the
+// node initiates itself have no Caller.
+func CallerFromContext(ctx context.Context) (c Caller, known bool) {
+	c, known = ctx.Value(callerKey{}).(Caller)
+	return c, known
+}
+
+// SaveStatus describes the node's snapshots.
+type SaveStatus struct {
+	LastUnix    int64 // Unix time of the last snapshot, or of startup if there has been none
+	LastOK      bool  // the last snapshot succeeded
+	LastSeconds int   // duration of the last snapshot; -1 if there has been none
+	Running     bool
+	Saves       int64 // snapshots since startup
+	Changes     int64 // commands applied since the last snapshot
+}
+
+// Persister takes snapshots.
+type Persister interface {
+	// Save takes a snapshot and waits for it to complete.
+	Save(ctx context.Context) error
+	// Status returns the snapshot statistics. It must be cheap.
+	Status() SaveStatus
+}
+
+func lastSave(c Conn, _ [][]byte) resp.Value {
+	return resp.Int(c.Node().Persist.Status().LastUnix)
+}
+
+// ShutdownMode holds the options of SHUTDOWN.
+type ShutdownMode struct {
+	NoSave, Save, Now, Force, Abort bool
+}
+
+func parseShutdown(args [][]byte) (mode ShutdownMode, err error) {
+	for _, a := range args {
+		switch strings.ToUpper(string(a)) {
+		case "NOSAVE":
+			mode.NoSave = true
+		case "SAVE":
+			mode.Save = true
+		case "NOW":
+			mode.Now = true
+		case "FORCE":
+			mode.Force = true
+		case "ABORT":
+			mode.Abort = true
+		default:
+			return mode, resp.ErrSyntax
+		}
+	}
+	if (mode.Abort && len(args) > 1) || (mode.Save && mode.NoSave) {
+		return mode, resp.ErrSyntax
+	}
+	return mode, nil
+}
+
+// shutdown stops the node. As in Redis, there is no reply on success.
+func shutdown(c Conn, args [][]byte) resp.Value {
+	mode, err := parseShutdown(args[1:])
+	switch {
+	case err != nil:
+		return resp.Err(err)
+	case c.Node().Shutdown == nil:
+		return resp.Err(resp.ErrShutdown)
+	}
+	if err := c.Node().Shutdown(mode); err != nil {
+		if known, ok := errors.AsType[resp.Error](err); ok {
+			return resp.Err(known)
+		}
+		c.Node().Log.Error("shutdown failed", "err", err)
+		return resp.Err(resp.ErrShutdown)
+	}
+	if mode.Abort {
+		return resp.OK
+	}
+	c.CloseUnanswered()
+	return resp.None
+}
+
+// ShutdownSpec returns SHUTDOWN.
+func ShutdownSpec() *command.Spec {
+	s := command.LocalSpec("shutdown", -1, command.FlagsAdmin|command.FlagNoMulti|command.FlagAllowBusy, "1.0.0", shutdown).WithDocs(
+		"[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "Shuts down the node.")
+	s.Complexity = "O(N) when saving, where N is the total number of keys in all databases when saving data, otherwise O(1)"
+	return s
+}
+
+// Joiner lets a node join a cluster given only the data port address of one member.
+type Joiner interface {
+	// Contact returns the node's contact information. It must be cheap.
+	Contact() topology.Contact
+	// Follow joins the cluster of the node whose data port is at host:port, provided that no data
+	// would be lost. After a successful call, this node may disconnect its clients and restart.
+	// Follow returns true if both nodes were already in the same cluster. Errors are sent to the
+	// client with the prefix "ERR ".
+	Follow(ctx context.Context, host string, port int) (already bool, err error)
+	// Lead implements REPLICAOF NO ONE. It returns nil if the node is the master, or will become
+	// master once enough peers join. Otherwise the error explains why the node remains a replica.
+	Lead() error
+}
+
+// replicaOf implements REPLICAOF, which makes this node join another node's cluster. The replicaof
+// directive does the same on first start.
+func replicaOf(c Conn, args [][]byte) resp.Value {
+	joiner := c.Node().Joiner
+	switch {
+	case joiner == nil:
+		return resp.Err(resp.ErrInternal)
+	case command.IsKeyword(args[1], "NO") && command.IsKeyword(args[2], "ONE"):
+		if err := joiner.Lead(); err != nil {
+			return resp.Err(err)
+		}
+		return resp.OK
+	}
+	port, err := resp.ParseInt(args[2])
+	if err != nil || port < 0 || port > 65535 {
+		return resp.Err(resp.ErrMasterPort)
+	}
+	already, err := joiner.Follow(c.Context(), string(args[1]), int(port))
+	switch {
+	case err != nil:
+		return resp.Err(err)
+	case already:
+		return resp.Simple("OK Already connected to specified master")
+	}
+	return resp.OK
+}
