@@ -169,7 +169,7 @@ fmt: ## format the code
 	$(TOOL) golangci-lint fmt
 
 docs: ## regenerate the generated documents
-	$(GO) test -count=1 -run 'Document(Is|$$)' ./internal/config ./internal/node ./integration/bench/page -rewrite
+	$(GO) test -count=1 -run 'Document(Is|$$)' ./internal/config ./internal/node ./integration/bench/page ./integration/sessions -rewrite
 
 vuln: ## check dependencies for known vulnerabilities (queries vuln.go.dev)
 	$(TOOL) govulncheck ./...

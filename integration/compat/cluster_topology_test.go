@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // shard is a single-shard Redis Cluster. The first address is the master's.
@@ -53,7 +54,7 @@ func startRedisShard(t testing.TB) *shard {
 func startShard(t testing.TB, flags ...string) *shard {
 	t.Helper()
 	first := testkit.Ports(t)
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: flags, NodeArgs: func(i int) []string {
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: flags, NodeArgs: func(i int) []string {
 		return []string{"--cluster-client-port", strconv.Itoa(first + i)}
 	}})
 	master := c.WaitHealthy(deployment.HealthyTimeout)

@@ -20,7 +20,7 @@ var rewrite = flag.Bool("rewrite", false, "update the scripts in integration/tes
 func TestScriptsOverSockets(t *testing.T) {
 	t.Parallel()
 	debug := []string{"--enable-debug-command", "yes"}
-	one, three := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: debug}), testkit.StartCluster(t, testkit.ClusterOptions{Size: 3, Args: debug})
+	one, three := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: debug}), harness.StartStableCluster(t, testkit.ClusterOptions{Size: 3, Args: debug})
 	reference := differential.StartRedis(t)
 	for i, path := range differential.ScriptPaths(t) {
 		s, err := script.Parse(path)

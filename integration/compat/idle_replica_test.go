@@ -1,7 +1,6 @@
 package compat_test
 
 import (
-	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -10,14 +9,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// On an idle cluster, replicas and client-side caches reflect each write immediately.
+// On an idle cluster, replicas and client-side caches reflect each write.
 func TestIdleReplicasAreUpToDate(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{NodeArgs: func(int) []string { return []string{"--dir", testkit.MemoryDir(t)} }})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	replicas := []string{c.Nodes[(at+1)%3].Addr(), c.Nodes[(at+2)%3].Addr()}
 	t.Run("WAIT", func(t *testing.T) { checkWaitCounts(t, harness.DialMaster(t, c)) })
-	t.Run("replicas", func(t *testing.T) { checkReplicaLag(t, harness.DialMaster(t, c), replicas) })
+	t.Run("replicas", func(t *testing.T) { replicaLag(t, harness.DialMaster(t, c), replicas) })
 	t.Run("caches", func(t *testing.T) { checkInvalidations(t, c, replicas[0]) })
 }
 
@@ -38,9 +37,16 @@ func checkWaitCounts(t testing.TB, m *testkit.Client) {
 	}
 }
 
-// checkReplicaLag checks that a write appears on a replica without waiting for the next heartbeat.
-// In full test runs, the median lag must be at most 5 ms.
-func checkReplicaLag(t testing.TB, m *testkit.Client, replicas []string) {
+// A write appears on a replica without waiting for the next heartbeat.
+func BenchmarkIdleReplicaLag(b *testing.B) {
+	c := harness.StartStableCluster(b, testkit.ClusterOptions{})
+	at := c.WaitHealthy(harness.Timeout)
+	lag := replicaLag(b, harness.DialMaster(b, c), []string{c.Nodes[(at+1)%3].Addr(), c.Nodes[(at+2)%3].Addr()})
+	harness.CheckLatency(b, "median", lag, 5*time.Millisecond)
+}
+
+// replicaLag checks that writes appear on the replicas and returns the median delay.
+func replicaLag(t testing.TB, m *testkit.Client, replicas []string) time.Duration {
 	t.Helper()
 	var took []time.Duration
 	for i := range 20 {
@@ -57,12 +63,7 @@ func checkReplicaLag(t testing.TB, m *testkit.Client, replicas []string) {
 		took = append(took, testkit.Now()-written)
 		_ = r.Close()
 	}
-	slices.Sort(took)
-	t.Logf("replica lag: median %v, max %v", took[len(took)/2], took[len(took)-1])
-	limit := harness.Pick(harness.StableTimeout/20, 5*time.Millisecond)
-	if median := took[len(took)/2]; median > limit {
-		t.Errorf("median replica lag = %v, want at most %v", median, limit)
-	}
+	return harness.Quantile(took, 0.5)
 }
 
 // checkInvalidations checks the invalidations that a tracking client receives on a forwarding node.

@@ -14,7 +14,7 @@ import (
 func TestScriptLimitsAreReplicated(t *testing.T) {
 	t.Parallel()
 	args := []string{"--lua-time-limit", "1", "--memory-limit", "1gb"}
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: args})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: args})
 	master := testkit.MustDial(t, c.Nodes[c.WaitHealthy(harness.Timeout)].Addr())
 	loop := []string{"EVAL", "for i = 1, 5e6 do end", "0"}
 	master.MustDo(t, loop...)

@@ -1,5 +1,4 @@
-// Package compat_test compares Holdfast with redis-server, redis-sentinel and Redis Cluster, and
-// runs real client libraries against it.
+// Package compat_test compares Holdfast with redis-server, redis-sentinel and Redis Cluster.
 package compat_test
 
 import (

@@ -177,12 +177,8 @@ type redisSentinels struct {
 	servers, sentinels []*testkit.Redis
 }
 
-// Values of down-after-milliseconds for the Redis Sentinels. downAfter equals Holdfast's value.
-// downAfterHealthy is longer, so that all instances stay healthy on a busy machine.
-const (
-	downAfter        = "500"
-	downAfterHealthy = "5000"
-)
+// downAfter is the down-after-milliseconds that a stable cluster derives from its election timeout.
+var downAfter = fmt.Sprint(2 * harness.StableTimeout.Milliseconds())
 
 func startOracle(t testing.TB) *redisSentinels {
 	t.Helper()
@@ -191,7 +187,7 @@ func startOracle(t testing.TB) *redisSentinels {
 	for range 3 {
 		o.sentinels = append(o.sentinels, testkit.StartSentinel(t, primary, testkit.MasterName))
 	}
-	o.set(t, "down-after-milliseconds", downAfterHealthy, "failover-timeout", "2000", "quorum", "2")
+	o.set(t, "down-after-milliseconds", downAfter, "failover-timeout", "2000", "quorum", "2")
 	return o
 }
 
@@ -237,25 +233,18 @@ func (o *redisSentinels) waitFlags(t testing.TB, addr, slave, sentinel string) {
 
 // P8: replies to SENTINEL, INFO, ROLE and HELLO have the same fields, order and types as
 // redis-sentinel's, in RESP2 and RESP3, both when all nodes are healthy and when one is down.
-// docs/guides/clients.md lists the exceptions. The test retries if either master changes or a Redis
-// Sentinel enters TILT mode.
+// docs/guides/clients.md lists the exceptions.
 func TestSentinelPortMatchesRedis(t *testing.T) {
 	t.Parallel()
-	testkit.Retry(t, 3, compareSentinelPorts)
-}
-
-func compareSentinelPorts(t testing.TB) {
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	o := startOracle(t)
 	at := c.WaitHealthy(harness.Timeout)
 	seen := map[string]bool{}
 	o.waitFlags(t, o.sentinels[0].Addr(), "slave slave", "sentinel sentinel")
-	ours := endpoint{c.Nodes[at].SentinelAddr(), c.Nodes[at].Addr(), downAfter}
-	theirs := endpoint{o.sentinels[0].Addr(), o.servers[0].Addr(), downAfterHealthy}
+	ours := endpoint{c.Nodes[at].SentinelAddr(), c.Nodes[at].Addr()}
+	theirs := endpoint{o.sentinels[0].Addr(), o.servers[0].Addr()}
 	compareAll(t, ours, theirs, seen)
 
-	theirs.downAfter = downAfter
-	o.set(t, "down-after-milliseconds", theirs.downAfter)
 	c.Nodes[(at+1)%3].Kill9()
 	o.servers[2].Kill9()
 	o.sentinels[2].Kill9()
@@ -281,26 +270,17 @@ func compareSentinelPorts(t testing.TB) {
 	}
 }
 
-// endpoint holds the addresses of a Sentinel and its master, and the Sentinel's
-// down-after-milliseconds.
-type endpoint struct{ sentinel, master, downAfter string }
+// endpoint holds the addresses of a Sentinel and its master.
+type endpoint struct{ sentinel, master string }
 
-// compareAll compares the replies of two Sentinels and records in seen each documented difference
-// that it finds. It retries to filter out transient differences.
+// compareAll waits until the replies of two Sentinels agree, and records in seen each documented
+// difference that it finds. A Sentinel's view of the other instances lags behind their state.
 func compareAll(t testing.TB, ours, theirs endpoint, seen map[string]bool) {
 	t.Helper()
-	differences := undocumentedDiffs(t, ours, theirs, seen)
-	for range 2 {
-		if len(differences) == 0 {
-			return
-		}
-		testkit.Pause(t.Context(), time.Second)
-		again := undocumentedDiffs(t, ours, theirs, seen)
-		differences = slices.DeleteFunc(differences, func(d string) bool { return !slices.Contains(again, d) })
-	}
-	for _, d := range differences {
-		t.Error(d)
-	}
+	testkit.Eventually(t, 2*harness.Timeout, "the Sentinels agree", func() error {
+		differences := undocumentedDiffs(t, ours, theirs, seen)
+		return testkit.Check(len(differences) == 0, "%s", strings.Join(differences, "\n"))
+	})
 }
 
 // undocumentedDiffs runs sentinelLines on both Sentinels and returns the differences that are not
@@ -313,7 +293,7 @@ func undocumentedDiffs(t testing.TB, ours, theirs endpoint, seen map[string]bool
 			line = strings.ReplaceAll(line, "PROTOCOL", protocol)
 			a := querySentinel(t, got, line, ours)
 			b := querySentinel(t, want, line, theirs)
-			for _, difference := range diffOutlines(outline(a), normalizeDownAfter(outline(b))) {
+			for _, difference := range diffOutlines(outline(a), outline(b)) {
 				switch {
 				case documented[documentedLine(line)][difference] != "":
 					seen[documentedLine(line)+": "+difference] = true
@@ -327,16 +307,6 @@ func undocumentedDiffs(t testing.TB, ours, theirs endpoint, seen map[string]bool
 	return list
 }
 
-// normalizeDownAfter replaces the Redis Sentinel's down-after-milliseconds with Holdfast's value.
-func normalizeDownAfter(lines []string) []string {
-	for i, line := range lines {
-		if name, ok := strings.CutSuffix(line, " "+downAfterHealthy); ok && strings.Contains(name, "down-after-milliseconds") {
-			lines[i] = name + " " + downAfter
-		}
-	}
-	return lines
-}
-
 // sentinelLines lists the commands whose replies are compared.
 var sentinelLines = []string{
 	"HELLO PROTOCOL", "PING", "ROLE", "INFO", "INFO server sentinel", "INFO nosuch", "INFO replication",
@@ -348,7 +318,8 @@ var sentinelLines = []string{
 	"SENTINEL PENDING-SCRIPTS", "SENTINEL SIMULATE-FAILURE HELP", "SENTINEL SIMULATE-FAILURE nosuch", "SENTINEL DEBUG", "SENTINEL DEBUG nosuch 1",
 	"SENTINEL DEBUG ping-period 0", "SENTINEL MONITOR mymaster 127.0.0.1 6379 2", "SENTINEL MONITOR other 127.0.0.1 6379 0",
 	"SENTINEL MONITOR other 127.0.0.1 70000 1", "SENTINEL MONITOR other 127.0.0.1 x 1", "SENTINEL MONITOR other 127.0.0.1 6379 x",
-	"SENTINEL SET mymaster down-after-milliseconds DOWNAFTER failover-timeout 2000 parallel-syncs 1 quorum 2", "SENTINEL SET mymaster quorum 0",
+	"SENTINEL SET mymaster down-after-milliseconds " + downAfter + " failover-timeout 2000 parallel-syncs 1 quorum 2",
+	"SENTINEL SET mymaster quorum 0",
 	"SENTINEL SET mymaster nosuch 1", "SENTINEL SET mymaster notification-script /x",
 	"SENTINEL MASTER nobody", "SENTINEL REPLICAS nobody", "SENTINEL SENTINELS nobody", "SENTINEL GET-MASTER-ADDR-BY-NAME nobody",
 	"SENTINEL CKQUORUM nobody", "SENTINEL REMOVE nobody", "SENTINEL SET nobody quorum 2", "SENTINEL", "SENTINEL nosuch",
@@ -356,11 +327,10 @@ var sentinelLines = []string{
 	"QUIT", // must be last, because Holdfast closes the connection
 }
 
-// querySentinel sends a command line, substituting the master's address for HOSTPORT and
-// down-after-milliseconds for DOWNAFTER.
+// querySentinel sends a command line, substituting the master's address for HOSTPORT.
 func querySentinel(t testing.TB, c *testkit.Client, line string, p endpoint) testkit.Reply {
 	t.Helper()
-	line = strings.NewReplacer("HOSTPORT", strings.ReplaceAll(p.master, ":", " "), "DOWNAFTER", p.downAfter).Replace(line)
+	line = strings.ReplaceAll(line, "HOSTPORT", strings.ReplaceAll(p.master, ":", " "))
 	if err := c.Send(strings.Fields(line)...); err != nil {
 		t.Fatal(err)
 	}

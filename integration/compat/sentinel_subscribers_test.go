@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
-	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // subscriber describes how a library subscribes to a Sentinel and how it recognizes a master change
@@ -50,7 +49,7 @@ var subscribers = []subscriber{
 // and a subsequent query returns the new master.
 func TestSubscribersRecognizeHandover(t *testing.T) {
 	t.Parallel()
-	s := deployment.StartHoldfastWith(t, func(int) []string { return []string{"--election-timeout", harness.StableTimeout.String()} })
+	s := deployment.StartHoldfast(t)
 	old := s.WaitSettled(t)
 	type listener struct {
 		subscriber

@@ -220,6 +220,7 @@ var transcripts = []transcript{
 // P8: each library that has a transcript receives the replies that its parser requires, with and
 // without pipelining.
 func TestClientTranscripts(t *testing.T) {
+	t.Parallel()
 	s := deployment.StartHoldfast(t)
 	at := s.WaitSettled(t)
 	host, port, _ := net.SplitHostPort(s.Machines[at].Data)

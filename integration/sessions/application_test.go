@@ -47,7 +47,7 @@ import (
 //	CLUSTER                 node addresses for Redis Cluster clients
 type application struct {
 	sessions.Library
-	test     testing.TB // for failures that a busy machine cannot explain
+	test     testing.TB
 	process  *testkit.Process
 	url      string
 	database int
@@ -234,7 +234,7 @@ func (a *application) logIn(t testing.TB, users int) {
 	}
 }
 
-// report fails the test if err is not nil. The failure is not retried.
+// report fails the test if err is not nil.
 func (a *application) report(err error) {
 	if err != nil {
 		a.test.Error(err)

@@ -12,7 +12,7 @@ import (
 // P1, P8: 200 users log in to web applications that use Redis Cluster clients. The master is killed
 // while they browse, and no user is logged out.
 func TestClusterClientsKeepUsersLoggedIn(t *testing.T) {
-	run(t, selectLibraries(t, sessions.Clusters), appsPerCluster, func(strict, t testing.TB, libraries []sessions.Library) {
+	run(t, selectLibraries(t, sessions.Clusters), appsPerCluster, func(t testing.TB, libraries []sessions.Library) {
 		ports := testkit.Ports(t)
 		port := func(i int) string { return strconv.Itoa(ports + i) }
 		s := newFixture(t, func(i int) []string { return []string{"--cluster-client-port", port(i), "--replica-mode", "redis"} })
@@ -22,7 +22,7 @@ func TestClusterClientsKeepUsersLoggedIn(t *testing.T) {
 		}
 		var applications []*application
 		for _, l := range libraries {
-			a := &application{Library: l, test: strict}
+			a := &application{Library: l, test: t}
 			s.start(t, a, "CLUSTER="+strings.Join(addrs, ","))
 			a.logIn(t, 200/len(libraries))
 			applications = append(applications, a)

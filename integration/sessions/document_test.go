@@ -94,7 +94,7 @@ func writeTested(b *bytes.Buffer, libraries []sessions.Library, first string) {
 // runsIn returns the make command that runs the tests for l.
 func runsIn(l sessions.Library) string {
 	if l.Popular {
-		return "`make test`"
+		return "`make ci`"
 	}
 	return "`make test-full`"
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast/holdfast/integration/sessions"
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 var libraryFilter = flag.String("libraries", "", "test only libraries whose name and version match this regular expression")
@@ -27,25 +28,27 @@ const (
 	clusterTimeout  = 30 * time.Second
 )
 
-func TestMain(m *testing.M) { os.Exit(testkit.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(testkit.MainUnlessShort(m)) }
 
-// selectLibraries returns the libraries to test, which by default are the popular ones. It skips
-// the test with -short.
+// selectLibraries returns the libraries to test, which by default are the popular ones.
 func selectLibraries(t *testing.T, libraries []sessions.Library) []sessions.Library {
 	t.Helper()
 	pattern := regexp.MustCompile(*libraryFilter)
-	full := os.Getenv("HOLDFAST_FULL") != "" || *libraryFilter != ""
+	full := testkit.Full() || *libraryFilter != ""
 	return slices.DeleteFunc(slices.Clone(libraries), func(l sessions.Library) bool {
 		return !l.Popular && !full || !pattern.MatchString(l.Name+" "+l.Version)
 	})
 }
 
-// run calls scenario for each group of up to groupSize libraries. Failures reported to strict are
-// final. Those reported to t may be caused by a busy machine and are retried.
-func run(t *testing.T, libraries []sessions.Library, groupSize int, scenario func(strict, t testing.TB, libraries []sessions.Library)) {
+// run calls scenario in a parallel subtest for each group of up to groupSize libraries.
+func run(t *testing.T, libraries []sessions.Library, groupSize int, scenario func(t testing.TB, libraries []sessions.Library)) {
 	t.Helper()
+	t.Parallel()
 	for group := range slices.Chunk(libraries, groupSize) {
-		testkit.Retry(t, 3, func(try testing.TB) { scenario(t, try, group) })
+		t.Run(group[0].Name, func(t *testing.T) {
+			t.Parallel()
+			scenario(t, group)
+		})
 	}
 }
 
@@ -61,7 +64,7 @@ type fixture struct {
 // newFixture starts a cluster. If nodeArgs is not nil, it supplies extra flags for each node.
 func newFixture(t testing.TB, nodeArgs func(i int) []string) *fixture {
 	t.Helper()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}, NodeArgs: nodeArgs})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}, NodeArgs: nodeArgs})
 	return fixtureFor(t, c)
 }
 

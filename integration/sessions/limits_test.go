@@ -19,12 +19,12 @@ const limit = 40
 // user exceeds the limit or is rejected early, and requests are accepted again once the counters
 // expire.
 func TestRateLimitsSurviveFailover(t *testing.T) {
-	run(t, selectLibraries(t, sessions.Limits), appsPerCluster, func(strict, t testing.TB, libraries []sessions.Library) {
+	run(t, selectLibraries(t, sessions.Limits), appsPerCluster, func(t testing.TB, libraries []sessions.Library) {
 		s := newFixture(t, nil)
 		var applications []*application
 		var occasional []*browser
 		for i, l := range libraries {
-			a := &application{Library: l, test: strict, database: i}
+			a := &application{Library: l, test: t, database: i}
 			s.start(t, a, "LIMIT="+strconv.Itoa(limit))
 			a.browsers = []*browser{a.browser("10.0.0.1")}
 			applications = append(applications, a)

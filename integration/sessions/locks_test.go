@@ -48,12 +48,12 @@ func (c *contest) enter() error {
 // lock for every request. The master is killed while the lock is held. No other visitor acquires
 // the lock until the holder releases it, after which the visitors take turns again.
 func TestLocksStayExclusiveAcrossFailover(t *testing.T) {
-	run(t, selectLibraries(t, sessions.Locks), 8, func(strict, t testing.TB, libraries []sessions.Library) {
+	run(t, selectLibraries(t, sessions.Locks), 8, func(t testing.TB, libraries []sessions.Library) {
 		s := newFixture(t, nil)
 		contests := make([]*contest, len(libraries))
 		var all []*application
 		for i, l := range libraries {
-			contests[i] = s.newContest(strict, t, l, i)
+			contests[i] = s.newContest(t, l, i)
 			all = append(all, contests[i].servers...)
 		}
 		stop := browse(t, all, (*browser).visitOnce)
@@ -82,13 +82,13 @@ func TestLocksStayExclusiveAcrossFailover(t *testing.T) {
 }
 
 // newContest starts two instances of an application that uses a lock.
-func (s *fixture) newContest(strict, t testing.TB, l sessions.Library, database int) *contest {
+func (s *fixture) newContest(t testing.TB, l sessions.Library, database int) *contest {
 	t.Helper()
-	c := &contest{Library: l, test: strict}
+	c := &contest{Library: l, test: t}
 	work := httptest.NewServer(c)
 	t.Cleanup(work.Close)
 	for range 2 {
-		a := &application{Library: l, test: strict, database: database}
+		a := &application{Library: l, test: t, database: database}
 		c.servers = append(c.servers, a)
 		s.start(t, a, "WORK="+work.URL, "LIFETIME="+strconv.Itoa(int(lockTTL.Seconds())))
 		a.browsers = []*browser{a.browser("visitor")}

@@ -29,11 +29,11 @@ type queue struct {
 // unless a worker was fetching or acknowledging it during the kill. Libraries marked LosesJobs may
 // lose such jobs, and the other libraries may repeat them.
 func TestQueuesRunEachJob(t *testing.T) {
-	run(t, selectLibraries(t, sessions.Queues), appsPerCluster, func(strict, t testing.TB, libraries []sessions.Library) {
+	run(t, selectLibraries(t, sessions.Queues), appsPerCluster, func(t testing.TB, libraries []sessions.Library) {
 		s := newFixture(t, nil)
 		var queues []*queue
 		for i, l := range libraries {
-			q := &queue{application: &application{Library: l, test: strict, database: i}, runs: map[string]int{}}
+			q := &queue{application: &application{Library: l, test: t, database: i}, runs: map[string]int{}}
 			work := httptest.NewServer(q)
 			t.Cleanup(work.Close)
 			s.start(t, q.application, "WORK="+work.URL)

@@ -33,14 +33,13 @@ func TestUsersLogOutEverywhere(t *testing.T) {
 	run(t, slices.DeleteFunc(all, func(l sessions.Library) bool { return !l.Everywhere }), appsPerCluster, sessionScenario)
 }
 
-// sessionScenario runs the applications through a failover. Lost sessions and lost changes are
-// reported to strict. Failures that a busy machine can cause are reported to t.
-func sessionScenario(strict, t testing.TB, libraries []sessions.Library) {
+// sessionScenario runs the applications through a failover.
+func sessionScenario(t testing.TB, libraries []sessions.Library) {
 	t.Helper()
 	s := newFixture(t, nil)
 	applications := make([]*application, len(libraries))
 	for i, l := range libraries {
-		applications[i] = &application{Library: l, test: strict, database: i}
+		applications[i] = &application{Library: l, test: t, database: i}
 		s.start(t, applications[i])
 		applications[i].logIn(t, users)
 	}

@@ -3,6 +3,7 @@ package testkit
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -21,6 +22,14 @@ func Main(m *testing.M) int {
 		defer func() { _ = os.RemoveAll(os.Getenv(runDirEnv)) }()
 	}
 	return m.Run()
+}
+
+// MainUnlessShort is like Main for a package that has no short tests.
+func MainUnlessShort(m *testing.M) int {
+	if flag.Parse(); testing.Short() {
+		return 0
+	}
+	return Main(m)
 }
 
 // Binary returns the path of the holdfast binary, which is built once per test run for each set of

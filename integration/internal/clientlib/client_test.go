@@ -48,37 +48,3 @@ func TestClientOutage(t *testing.T) {
 		}
 	}
 }
-
-// A long outage, or a failure during a handover, is reported only if it occurs every time the phase
-// is run.
-func TestCheckPhase(t *testing.T) {
-	for _, k := range []struct {
-		name  string
-		acks  []int // acknowledgment times, in units of MaxOutage/2
-		fails []int
-		fine  bool
-	}{
-		{"passes on first attempt", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, nil, true},
-		{"passes on second attempt", []int{11, 14, 21, 22, 23, 24, 31}, nil, true},
-		{"long outage in every attempt", []int{11, 14, 21, 24, 31}, nil, false},
-		{"fails once", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, []int{12}, true},
-		{"fails in every attempt", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, []int{12, 22}, false},
-		{"long outage, then failure", []int{11, 14, 21, 22, 23, 24, 31}, []int{22}, false},
-		{"fails between attempts", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, []int{15, 25}, true},
-	} {
-		at := func(halves int) time.Duration { return time.Duration(halves) * MaxOutage / 2 }
-		c := &Client{}
-		for _, s := range k.acks {
-			c.acks = append(c.acks, ack{at: at(s)})
-		}
-		for _, s := range k.fails {
-			c.failures = append(c.failures, failure{at: at(s)})
-		}
-		s := &Scenario{Phases: []phase{
-			{PhaseHandover, at(10)}, {phaseIdle, at(14)}, {PhaseHandover, at(20)}, {phaseIdle, at(24)},
-		}, end: at(40)}
-		if err := s.checkPhase(c, PhaseHandover); (err == nil) != k.fine {
-			t.Errorf("%s: %v", k.name, err)
-		}
-	}
-}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // Library describes one configuration of a client library and the program that exercises it.
@@ -60,8 +59,8 @@ func Build(t testing.TB, libraries []Library) []Library {
 }
 
 // radixMaxOutage covers the case where radix polls before the new master is elected and has to wait
-// for its next poll. Short runs allow for two such early polls.
-var radixMaxOutage = harness.Pick(13*time.Second, 8*time.Second)
+// for its next poll.
+const radixMaxOutage = 8 * time.Second
 
 // detectorFails is the FailureReason of libraries that occasionally drop their connection during a
 // handover, which fails the increment in flight.

@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// CheckClient fails the test if c made no progress, exceeded its outage limit or failed during a
-// handover.
+// CheckClient fails the test if c made no progress or failed during a handover.
 func (s *Scenario) CheckClient(t testing.TB, c *Client) {
 	t.Helper()
 	if (c.MaxOutage > 0) != (c.OutageReason != "") {
@@ -21,48 +20,31 @@ func (s *Scenario) CheckClient(t testing.TB, c *Client) {
 	if n, _ := c.Tally(); n == 0 { // losses are reported by CheckLosses
 		t.Errorf("%s: no increment was acknowledged", c.Name)
 	}
-	for _, name := range checkedPhases {
-		if err := s.checkPhase(c, name); err != nil {
-			t.Error(err)
-		}
-	}
-}
-
-// checkPhase returns an error only if checkAttempt fails for all runs of the named phase.
-func (s *Scenario) checkPhase(c *Client, name string) error {
-	var err error
 	for i, p := range s.Phases {
-		if p.Name != name {
-			continue
-		}
-		if err = s.checkAttempt(c, i); err == nil {
-			return nil
+		planned := p.Name == PhaseHandover || p.Name == PhaseStop
+		if failed := c.failed(p.From, s.PhaseEnd(i)); planned && c.FailureReason == "" && len(failed) > 0 {
+			t.Errorf("%s: increments failed during a handover: %v", c.Name, failed)
 		}
 	}
-	return err
 }
 
-// checkAttempt returns an error if c had a long outage or unexpected failures in phase i.
-func (s *Scenario) checkAttempt(c *Client, i int) error {
-	p, limit := s.Phases[i], max(c.MaxOutage, MaxOutage)
-	took := c.Outage(p.From, s.PhaseEnd(i))
-	if err := testkit.Check(took <= limit, "%s: outage of %v in phase %q, want at most %v", c.Name, took.Round(time.Millisecond), p.Name, limit); err != nil {
-		return err
+// CheckOutages fails the benchmark if a client exceeded its outage limit while there was a quorum.
+func (s *Scenario) CheckOutages(b *testing.B) {
+	b.Helper()
+	for _, c := range s.Clients {
+		for name, took := range s.outages(c) {
+			if limit := max(c.MaxOutage, MaxOutage); took > limit && name != phaseNoQuorum {
+				b.Errorf("%s: outage of %v in phase %q, want at most %v", c.Name, took.Round(time.Millisecond), name, limit)
+			}
+		}
 	}
-	failed := c.failed(p.From, s.PhaseEnd(i))
-	return testkit.Check(p.Name != PhaseHandover && p.Name != PhaseStop || c.FailureReason != "" || len(failed) == 0,
-		"%s: increments failed during a handover: %v", c.Name, failed)
 }
 
-// outages returns c's longest outage in each phase. If a phase was repeated, the best result is
-// used.
+// outages returns c's longest outage by phase name.
 func (s *Scenario) outages(c *Client) map[string]time.Duration {
 	list := map[string]time.Duration{}
 	for i, p := range s.Phases {
-		took := c.Outage(p.From, s.PhaseEnd(i))
-		if before, ok := list[p.Name]; !ok || took < before {
-			list[p.Name] = took
-		}
+		list[p.Name] = max(list[p.Name], c.Outage(p.From, s.PhaseEnd(i)))
 	}
 	return list
 }
@@ -82,9 +64,6 @@ func (s *Scenario) PhaseEnd(i int) time.Duration {
 func (s *Scenario) Describe(c *Client) string {
 	var b strings.Builder
 	for i, p := range s.Phases {
-		if p.Name == phaseIdle {
-			continue
-		}
 		fmt.Fprintf(&b, "\n    %-16s outage %4d ms, failures %v", p.Name+":", c.Outage(p.From, s.PhaseEnd(i)).Milliseconds(), c.failed(p.From, s.PhaseEnd(i)))
 	}
 	return b.String()
@@ -183,7 +162,7 @@ func (o *OutageTable) String() string {
 
 // Markers around the table in docs/guides/clients.md.
 const (
-	tableBegin = "<!-- outages: written by go test -run EveryClient ./integration/compat -write-outages -->\n"
+	tableBegin = "<!-- outages: written by BenchmarkSentinelClientOutages in integration/clients with -write-outages -->\n"
 	tableEnd   = "<!-- end of outages -->\n"
 )
 

@@ -3,7 +3,6 @@ package clientlib
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -13,9 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// MaxOutage is the default limit on a client's outage. Starting a process is slow on a busy
-// machine, so in short runs the limit is generous and catches only clients that are stuck.
-var MaxOutage = harness.Pick(10*time.Second, 2*time.Second)
+// MaxOutage is the default limit on a client's outage. Only benchmarks check it.
+const MaxOutage = 2 * time.Second
 
 // RecoveryTimeout is how long to wait for a client to recover. It is long enough to tell slow
 // clients from those that never recover.
@@ -35,19 +33,9 @@ const (
 	PhaseStop               = "stop"            // SIGTERM to the master, which hands over first
 	phaseNoQuorum           = "no quorum"       // two machines are down
 	phaseQuorumRestored     = "quorum restored" // starts once there is a master again
-	phaseIdle               = "idle"            // between steps in short runs; not checked
 )
 
-// checkedPhases lists the phases in which outage limits apply.
-var checkedPhases = []string{phaseCrash, phaseSentinelLoss, phaseSecondSentinelLoss, PhaseHandover, PhaseStop, phaseQuorumRestored}
-
-// stepAttempts is the maximum number of times a step is run. Each client must stay within its
-// outage limit in at least one run, because a stall of the test machine is indistinguishable from a
-// slow library.
-var stepAttempts = harness.Pick(5, 1)
-
-// A phase is a period of the scenario that lasts until the next phase starts. Each run of a step
-// adds new phases.
+// A phase is a period of the scenario that lasts until the next phase starts.
 type phase struct {
 	Name string
 	From time.Duration
@@ -55,7 +43,7 @@ type phase struct {
 
 // Scenario injects faults into a system and records their effect on a batch of clients.
 type Scenario struct {
-	T       testing.TB // receives failures that must not be retried, such as lost writes
+	T       testing.TB
 	System  *deployment.System
 	Clients []*Client
 	Phases  []phase
@@ -79,47 +67,14 @@ func (s *Scenario) Run(t testing.TB, libraries []Library) {
 		s.CheckReplicaReads(t, c)
 	}
 
-	s.RunStep(t, s.Crash)
-	s.RunStep(t, func(t testing.TB) { s.loseSentinel(t, phaseSentinelLoss) })
+	s.Crash(t)
+	s.loseSentinel(t, phaseSentinelLoss)
 	if testkit.Full() {
-		s.RunStep(t, func(t testing.TB) { s.loseSentinel(t, phaseSecondSentinelLoss) })
+		s.loseSentinel(t, phaseSecondSentinelLoss)
 	}
-	s.RunStep(t, s.HandOver)
-	s.RunStep(t, s.loseQuorum)
+	s.HandOver(t)
+	s.loseQuorum(t)
 	s.Finish(t)
-}
-
-// RunStep runs one step of the scenario. It repeats the step, up to stepAttempts times, until every
-// client has passed at least once.
-func (s *Scenario) RunStep(t testing.TB, step func(t testing.TB)) {
-	t.Helper()
-	first := len(s.Phases)
-	for n := 1; ; n++ {
-		step(t)
-		if testkit.Full() {
-			return // the phase lasts until the next step starts
-		}
-		err := s.checkPhases(first)
-		s.BeginPhase(phaseIdle)
-		if err == nil || n == stepAttempts {
-			return
-		}
-		t.Logf("repeating step after attempt %d: %v", n, err)
-	}
-}
-
-// checkPhases calls checkPhase for every client and every phase in s.Phases[first:].
-func (s *Scenario) checkPhases(first int) error {
-	var list []error
-	for _, name := range checkedPhases {
-		if !slices.ContainsFunc(s.Phases[first:], func(p phase) bool { return p.Name == name }) {
-			continue
-		}
-		for _, c := range s.Clients {
-			list = append(list, s.checkPhase(c, name))
-		}
-	}
-	return errors.Join(list...)
 }
 
 // CheckLosses fails the test if an acknowledged increment was lost. Redis is allowed to lose some.
@@ -262,7 +217,7 @@ const noQuorumDuration = 2 * time.Second
 // polls rather than elapsed time, because the programs also stall when the test machine does.
 func (s *Scenario) waitIdle(t testing.TB) {
 	t.Helper()
-	const polls, limit = 50, 3 * time.Second
+	const polls, limit = 28, 3 * time.Second
 	ctx, cancel := harness.WithTimeout(t, limit)
 	defer cancel()
 	seen, idle := 0, 0

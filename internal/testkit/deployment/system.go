@@ -70,13 +70,14 @@ func (m *Machine) Running() bool {
 	return !slices.ContainsFunc(m.Processes, func(p *testkit.Process) bool { return !p.Running() })
 }
 
-// StartHoldfast starts a three-node Holdfast system.
+// StartHoldfast starts a three-node Holdfast system with the election timeout of a stable cluster.
 func StartHoldfast(t testing.TB) *System {
 	t.Helper()
-	return StartHoldfastWith(t, nil)
+	return StartHoldfastWith(t, func(int) []string { return harness.StableFlags() })
 }
 
-// StartHoldfastWith is like StartHoldfast but passes the extra flags nodeArgs(i) to node i.
+// StartHoldfastWith starts a three-node Holdfast system with the default settings. If nodeArgs is
+// not nil, it supplies extra flags for each node.
 func StartHoldfastWith(t testing.TB, nodeArgs func(i int) []string) *System {
 	t.Helper()
 	s, _ := StartHoldfastCluster(t, nodeArgs)

@@ -26,16 +26,13 @@ func StartOracle(t testing.TB, o testkit.Oracle) *testkit.Redis {
 	return o.Start(t, "--enable-debug-command", "yes", "--notify-keyspace-events", "KEA", "--hz", "100")
 }
 
-// RunScript runs s against the server at addr(). On a busy machine the script's keys may expire too
-// early, so RunScript makes several attempts, each on an empty store.
+// RunScript runs s against the server at addr(). It empties the store first.
 func RunScript(t testing.TB, s *script.Script, addr func() string, opt script.Options) {
 	t.Helper()
-	testkit.Retry(t, 5, func(t testing.TB) {
-		session, err := script.Dial(addr(), opt.Proto)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer session.CloseAll()
-		s.Run(t, session, opt)
-	})
+	session, err := script.Dial(addr(), opt.Proto)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer session.CloseAll()
+	s.Run(t, session, opt)
 }

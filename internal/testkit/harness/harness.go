@@ -24,15 +24,28 @@ func Pick[T any](short, full T) T {
 // StableTimeout is the election timeout of a stable cluster.
 const StableTimeout = 2 * time.Second
 
+// StableFlags returns the flags for a node of a stable cluster.
+func StableFlags() []string { return []string{"--election-timeout", StableTimeout.String()} }
+
 // StartStableCluster is like testkit.StartCluster, but the election timeout is so long that a busy machine
 // causes no election. In exchange, startup, a node restart and an unplanned failover each take a
 // few seconds, so the test should run in parallel with others.
 func StartStableCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
 	t.Helper()
 	if opts.Size != 1 { // a single node is stable anyway
-		opts.Args = append([]string{"--election-timeout", StableTimeout.String()}, opts.Args...)
+		opts.Args = append(StableFlags(), opts.Args...)
 	}
 	return testkit.StartCluster(t, opts)
+}
+
+// CheckLatency reports a duration as a benchmark result and fails the benchmark if it exceeds limit.
+// The name must not contain spaces.
+func CheckLatency(b *testing.B, name string, took, limit time.Duration) {
+	b.Helper()
+	b.ReportMetric(float64(took)/float64(time.Millisecond), name+"-ms")
+	if took > limit {
+		b.Errorf("%s is %v, want at most %v", name, took, limit)
+	}
 }
 
 // Quantile returns the q-quantile of values. For q = 1 that is the maximum.

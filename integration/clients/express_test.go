@@ -1,7 +1,6 @@
-package compat_test
+package clients_test
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,38 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1, P8: an Express application stores its sessions with express-session, connect-redis and
-// ioredis in Sentinel mode while the master is killed twice. No user is logged out, no acknowledged
-// write is lost, and in full test runs, each outage lasts less than 2 s.
-func TestExpressKeepsUsersLoggedIn(t *testing.T) {
-	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
-	job := startExpress(t, c)
-	for range 2 {
-		time.Sleep(1500 * time.Millisecond)
-		node := c.Nodes[c.WaitMaster(harness.Timeout)]
-		node.Kill9()
-		time.Sleep(2500 * time.Millisecond)
-		node.Start()
-		c.WaitHealthy(harness.Timeout)
-	}
-	time.Sleep(time.Second)
-	var seen clientlib.ExpressReport
-	job.Finish(t, &seen)
-	t.Logf("%d pages, %d failed, outages %v ms, slowest page %d ms, errors %v", seen.Pages, seen.Failed, seen.Outages, seen.Slowest, seen.Errors)
-	seen.CheckSessions(t)
-	if seen.StillLoggedIn != clientlib.ExpressUsers {
-		t.Errorf("%d of %d users are still logged in", seen.StillLoggedIn, clientlib.ExpressUsers)
-	}
-	if ms := slices.Max(append(seen.Outages, 0)); testkit.Full() && ms >= 2000 {
-		t.Errorf("outage of %d ms, want less than 2 s", ms)
-	}
-	if seen.Pages < 2*clientlib.ExpressUsers {
-		t.Errorf("only %d pages were served", seen.Pages)
-	}
-}
-
-// P8: no page request fails during a rolling restart.
+// P8: an Express application stores its sessions with express-session, connect-redis and ioredis in
+// Sentinel mode. No page request fails during a rolling restart.
 func TestExpressSurvivesRollingRestart(t *testing.T) {
 	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{})

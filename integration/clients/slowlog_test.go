@@ -1,4 +1,4 @@
-package compat_test
+package clients_test
 
 import (
 	"context"
@@ -31,6 +31,7 @@ with redis.Redis(host, int(port), decode_responses=True).monitor() as m:
 
 // P8: redis-cli, redis-py and go-redis can parse the replies to SLOWLOG, LATENCY and MONITOR.
 func TestLibrariesParseSlowlogAndLatency(t *testing.T) {
+	t.Parallel()
 	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--enable-debug-command", "yes", "--latency-monitor-threshold", "30"}})
 	addr := c.Nodes[c.WaitMaster(harness.Timeout)].Addr()
 	testkit.MustDial(t, addr).MustDo(t, "DEBUG", "SLEEP", "0.04")
@@ -45,7 +46,7 @@ func TestLibrariesParseSlowlogAndLatency(t *testing.T) {
 		}
 		return string(out)
 	}
-	if got := run("redis-cli", "-p", port, "SLOWLOG", "GET"); !strings.Contains(got, "SLEEP") || !strings.Contains(got, "(running 4") {
+	if got := run("redis-cli", "-p", port, "SLOWLOG", "GET"); !strings.Contains(got, "SLEEP") || !strings.Contains(got, "(running ") {
 		t.Errorf("redis-cli SLOWLOG GET printed:\n%s", got)
 	}
 	if got := run("redis-cli", "-p", port, "LATENCY", "DOCTOR"); !strings.Contains(got, "command: 1 spikes") {

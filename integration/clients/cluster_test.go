@@ -1,4 +1,4 @@
-package compat_test
+package clients_test
 
 import (
 	"strconv"
@@ -33,25 +33,8 @@ var clusterLibraries = []clientlib.Library{
 // P1, P8: six libraries in cluster mode keep working through a master crash and a handover. No
 // acknowledged increment is lost. During a handover no increment fails or is executed twice.
 func TestClusterClientsKeepWorking(t *testing.T) {
-	libraries := clientlib.Build(t, clusterLibraries)
-	s := &clientlib.Scenario{}
-	testkit.Retry(t, harness.Pick(2, 1), func(try testing.TB) {
-		first := testkit.Ports(try)
-		s = &clientlib.Scenario{T: t, System: deployment.StartHoldfastWith(try, func(i int) []string {
-			return []string{"--cluster-client-port", strconv.Itoa(first + i)}
-		})}
-		defer s.CheckLosses()
-		nodes := []string{testkit.Loopback(first), testkit.Loopback(first + 1), testkit.Loopback(first + 2)}
-		s.StartClients(try, libraries, nodes, deployment.DefaultCredentials)
-		s.WaitRecovered(try, testkit.Now())
-		for _, c := range s.Clients {
-			s.CheckReplicaReads(try, c)
-		}
-		s.RunStep(try, s.Crash)
-		s.RunStep(try, s.HandOver)
-		s.RunStep(try, s.StopMaster)
-		s.Finish(try)
-	})
+	t.Parallel()
+	s := runClusterClients(t, harness.StableFlags()...)
 	for _, c := range s.Clients {
 		s.CheckClient(t, c)
 		for i, p := range s.Phases {
@@ -61,4 +44,30 @@ func TestClusterClientsKeepWorking(t *testing.T) {
 		}
 		t.Logf("%s%s", c.Name, s.Describe(c))
 	}
+}
+
+// P8: in the same scenario with the default election timeout, outages do not exceed the library's
+// retry delays.
+func BenchmarkClusterClientOutages(b *testing.B) { runClusterClients(b).CheckOutages(b) }
+
+// runClusterClients runs the libraries through a crash and two kinds of handover.
+func runClusterClients(t testing.TB, flags ...string) *clientlib.Scenario {
+	t.Helper()
+	libraries := clientlib.Build(t, clusterLibraries)
+	first := testkit.Ports(t)
+	s := &clientlib.Scenario{T: t, System: deployment.StartHoldfastWith(t, func(i int) []string {
+		return append([]string{"--cluster-client-port", strconv.Itoa(first + i)}, flags...)
+	})}
+	defer s.CheckLosses()
+	nodes := []string{testkit.Loopback(first), testkit.Loopback(first + 1), testkit.Loopback(first + 2)}
+	s.StartClients(t, libraries, nodes, deployment.DefaultCredentials)
+	s.WaitRecovered(t, testkit.Now())
+	for _, c := range s.Clients {
+		s.CheckReplicaReads(t, c)
+	}
+	s.Crash(t)
+	s.HandOver(t)
+	s.StopMaster(t)
+	s.Finish(t)
+	return s
 }
