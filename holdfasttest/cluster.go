@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/node"
 )
 
@@ -65,7 +65,7 @@ func (c *Cluster) start(size int, directives []string) error {
 		return err
 	}
 	c.masterName = cfg.MasterNames[0]
-	var peers []cluster.Peer
+	var peers []datadir.Peer
 	for i := range size {
 		n := &Node{id: fmt.Sprint("n", i+1)}
 		c.nodes = append(c.nodes, n)
@@ -73,7 +73,7 @@ func (c *Cluster) start(size int, directives []string) error {
 			return err
 		}
 		if n.raft != nil {
-			peers = append(peers, cluster.Peer{ID: n.id, Addr: n.raft.Addr().String()})
+			peers = append(peers, datadir.Peer{ID: n.id, Addr: n.raft.Addr().String()})
 		}
 	}
 	secret := rand.Text() // never revealed, so no other node can connect

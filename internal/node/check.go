@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/ha/users"
@@ -36,7 +36,7 @@ func checkCluster(c config.Config) error {
 		return err
 	}
 	c.NodeID = cmp.Or(id, "generated")
-	if err := cluster.Check(new(Node).bootstrapConfig(&c)); err != nil || c.Ephemeral {
+	if err := raftnode.Check(new(Node).bootstrapConfig(&c)); err != nil || c.Ephemeral {
 		return err
 	}
 	_, err = registry.StoredRunID(c.Dir)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -21,7 +21,7 @@ type Harness struct {
 	Time clock.Clock
 
 	// Peers lists all nodes of the cluster. It and the fields below are zero for a single node.
-	Peers  []cluster.Peer
+	Peers  []datadir.Peer
 	Secret string
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 }
@@ -42,7 +42,7 @@ func checkNotDurable(c *config.Config) error {
 }
 
 // makeEphemeral disables the features that an ephemeral node lacks. h may be nil.
-func (n *Node) makeEphemeral(c *cluster.Config, table *command.Table, h *Harness) {
+func (n *Node) makeEphemeral(c *raftnode.Config, table *command.Table, h *Harness) {
 	n.log.Warn("running in ephemeral mode: nothing is persisted, and all data is lost when the node stops")
 	table.RejectDurable()
 	n.stopper.save = func(context.Context) error { return errEphemeral }

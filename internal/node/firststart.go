@@ -84,7 +84,7 @@ func needsPeerToBootstrap(c *config.Config) bool {
 	return err == nil && len(c.Peers) == 0 && len(c.Join) == 0 && c.ReplicaOf == "" && c.Monitor.Quorum >= 2 && !registry.IsLocalHost(host)
 }
 
-// raftAnnounce returns the configured Raft address to advertise. If it returns "", package cluster
+// raftAnnounce returns the configured Raft address to advertise. If it returns "", package peernet
 // learns the address from connections.
 func raftAnnounce(c *config.Config) string {
 	switch {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/ops/adminhttp"
@@ -43,7 +43,7 @@ type Config struct {
 	// Clock replaces the system clock in tests.
 	Clock clock.Clock
 	// TuneLog, if not nil, adjusts the Raft log's settings. The simulator lowers its thresholds.
-	TuneLog func(*cluster.LogConfig)
+	TuneLog func(*raftnode.LogConfig)
 	// Harness is nil unless package holdfasttest runs the node, which must then be ephemeral.
 	Harness *Harness
 }

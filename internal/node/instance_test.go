@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
@@ -84,7 +84,7 @@ func TestStuckNodeIsNotAlive(t *testing.T) {
 	if err := n.status.Alive(time.Millisecond); !errors.Is(err, monitor.ErrStuck) {
 		t.Errorf("got %v", err)
 	}
-	n.controller.Refresh(cluster.View{})
+	n.controller.Refresh(raftnode.View{})
 	if err := n.status.Alive(soon); err != nil {
 		t.Errorf("got %v", err)
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/bootstrap"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/frontend/topology"
@@ -120,11 +120,11 @@ func (n *Node) retarget(target string) bool {
 	return true
 }
 
-// findCluster implements cluster.Config.Discover using the current replicaof directive.
-func (n *Node) findCluster(ctx context.Context) (cluster.JoinTarget, error) {
+// findCluster implements raftnode.Config.Discover using the current replicaof directive.
+func (n *Node) findCluster(ctx context.Context) (bootstrap.JoinTarget, error) {
 	c := n.settings.Config()
 	if c.ReplicaOf == "" {
-		return cluster.JoinTarget{Bootstrap: true}, nil
+		return bootstrap.JoinTarget{Bootstrap: true}, nil
 	}
 	return newFinder(c, n.certs.Dialer(c)).Find(ctx)
 }

@@ -14,7 +14,7 @@ import (
 func TestProbeReturnsRaftAddresses(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil)
-	f, err := probe(t, all[1].data(), "", "")
+	f, err := identify(t, all[1].data(), "", "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,14 +32,14 @@ func TestProbeAuthenticates(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	m.dial().MustDo(t, "CONFIG", "SET", "requirepass", "right")
-	if f, err := probe(t, m.data(), "", "right"); err != nil || f.Kind != join.KindHoldfast || f.ID != "n1" {
+	if f, err := identify(t, m.data(), "", "right"); err != nil || f.Kind != join.KindHoldfast || f.ID != "n1" {
 		t.Errorf("got %+v, %v", f, err)
 	}
-	if f, err := probe(t, m.data(), "default", "right"); err != nil || f.Kind != join.KindHoldfast {
+	if f, err := identify(t, m.data(), "default", "right"); err != nil || f.Kind != join.KindHoldfast {
 		t.Errorf("with a user name: %+v, %v", f, err)
 	}
 	for password, want := range map[string]string{"": "set masterauth", "wrong": "authentication with masteruser"} {
-		_, err := probe(t, m.data(), "", password)
+		_, err := identify(t, m.data(), "", password)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "wrong") {
 			t.Errorf("password %q: %v", password, err)
 		}
@@ -52,7 +52,7 @@ func TestProbeRecognizesSentinelPort(t *testing.T) {
 	t.Parallel()
 	real1 := testkit.StartSentinel(t, testkit.StartRedis(t), testkit.MasterName)
 	for name, addr := range map[string]string{"Redis": real1.Addr(), "Holdfast": single(t).sentinel()} {
-		if f, err := probe(t, addr, "", ""); err != nil || f.Kind != join.KindSentinel {
+		if f, err := identify(t, addr, "", ""); err != nil || f.Kind != join.KindSentinel {
 			t.Errorf("%s: %+v, %v", name, f, err)
 		}
 	}
@@ -85,7 +85,7 @@ func TestReplicaofRedisSuggestsImport(t *testing.T) {
 	}
 }
 
-func probe(t *testing.T, addr, user, password string) (join.Server, error) {
+func identify(t *testing.T, addr, user, password string) (join.Server, error) {
 	t.Helper()
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {

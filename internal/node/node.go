@@ -14,8 +14,8 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/consensus/crashloop"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/frontend/blocking"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
@@ -76,7 +76,7 @@ type Node struct {
 	primacy     *primacy.State // the last state seen by followPrimacy
 	fsm         *raftfsm.FSM
 	proposer    *raftfsm.Proposer
-	raft        *cluster.Node
+	raft        *raftnode.Node
 	relay       *forward.Relay // routes client commands to the master's Proposer
 	digests     *digestcheck.Checker
 	snapshots   *pitr.Snapshots

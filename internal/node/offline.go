@@ -7,8 +7,8 @@ import (
 	"log/slog"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/ops/pitr"
@@ -116,15 +116,15 @@ func stoppedOptions(cfg *config.Config, log *slog.Logger) (*datadir.Options, err
 	if own.NodeID, err = nodeID(cfg); err != nil {
 		return nil, err
 	}
-	c := cluster.Config{
+	c := raftnode.Config{
 		NodeID: own.NodeID, Dir: cfg.Dir, Advertise: own.AdvertisedRaft(), Secret: cfg.ClusterSecret, Password: cfg.NodePassword(), Join: cfg.Join,
 		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
-		Log: cluster.LogConfig{Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
+		Log: raftnode.LogConfig{Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
 		// The FSM is used only to verify that the snapshot can be restored.
 		FSM: raftfsm.New(raftfsm.Config{Store: store.New(cfg.Databases), Lookup: table.ByName, Clock: clock.System{}, Log: log}),
 	}
 	for _, p := range cfg.Peers {
-		c.Peers = append(c.Peers, cluster.Peer(p))
+		c.Peers = append(c.Peers, datadir.Peer(p))
 	}
 	return c.DirOptions()
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/discovery"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/membership"
@@ -48,7 +48,7 @@ func (n *Node) openFailover() {
 		Delays: n.latency, Timeouts: timeouts, Log: n.log,
 	})
 	n.roles.Subscribe(n.closeStaleConns, n.reapOnPeerLoss, n.status.Refresh, func(_, cur *failover.State) {
-		n.scripts.SetRemote(slices.ContainsFunc(cur.View.Peers, func(p cluster.PeerView) bool {
+		n.scripts.SetRemote(slices.ContainsFunc(cur.View.Peers, func(p raftnode.PeerView) bool {
 			return p.Contact && p.Script
 		}))
 		n.settingsCheck.Compare(&cur.View)

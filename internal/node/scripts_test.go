@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
 )
@@ -13,7 +13,7 @@ import (
 // The liveness check and the metrics do not wait for a script that holds the store's lock.
 func TestWatchdogDoesNotWaitForAScript(t *testing.T) {
 	n := unstarted(t)
-	n.controller.Refresh(cluster.View{})
+	n.controller.Refresh(raftnode.View{})
 	n.state.Update(1, 0, func(*store.Tx) {
 		started := n.scripts.ScriptStarted()
 		defer n.scripts.ScriptEnded(command.ScriptRun{Started: started})

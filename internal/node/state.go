@@ -10,9 +10,11 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/compaction"
 	"github.com/holdfast/holdfast/internal/consensus/crashloop"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/probe"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/frontend/notify"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
@@ -57,7 +59,7 @@ func (n *Node) openState(cfg *config.Config, args *Config, table *command.Table)
 		}},
 	})
 	n.snapshots = pitr.NewSnapshots(n.clock, n.fsm, func(ctx context.Context) error { return n.raft.Snapshot(ctx) })
-	n.wallClocks = registry.NewWallClocks(n.log, cfg.NodeID, n.clock, n.fsm, func() cluster.Clocks { return n.raft.Clocks() })
+	n.wallClocks = registry.NewWallClocks(n.log, cfg.NodeID, n.clock, n.fsm, func() probe.Clocks { return n.raft.Clocks() })
 	c := n.clusterConfig(cfg)
 	if args.Raft != nil {
 		c.Listen = func() ([]net.Listener, error) { return args.Raft, nil }
@@ -70,7 +72,7 @@ func (n *Node) openState(cfg *config.Config, args *Config, table *command.Table)
 		n.makeEphemeral(&c, table, args.Harness)
 	}
 	var err error
-	if n.raft, err = cluster.Open(c); err != nil {
+	if n.raft, err = raftnode.Open(c); err != nil {
 		return fmt.Errorf("open cluster node: %w", err)
 	}
 	if err := n.crashLoop.Open(n.raft, cfg.DataDir()); err != nil {
@@ -121,7 +123,7 @@ func (n *Node) deniedInScript(origin int64, c *command.Call, why acl.Denial, obj
 
 // clusterID returns the ID assigned to the cluster at bootstrap, or "" before that.
 func (n *Node) clusterID() string {
-	if n.raft == nil { // cluster.Open is still restoring the snapshot
+	if n.raft == nil { // raftnode.Open is still restoring the snapshot
 		return ""
 	}
 	return datadir.BaseID(n.raft.View().Cluster)
@@ -129,8 +131,8 @@ func (n *Node) clusterID() string {
 
 // bootstrapConfig returns the part of the cluster configuration that determines whether the node
 // may start. It does not use the node's state, so Check can call it on a zero Node.
-func (n *Node) bootstrapConfig(cfg *config.Config) cluster.Config {
-	c := cluster.Config{
+func (n *Node) bootstrapConfig(cfg *config.Config) raftnode.Config {
+	c := raftnode.Config{
 		NodeID:            cfg.NodeID,
 		Dir:               cfg.DataDir(),
 		Ephemeral:         cfg.Ephemeral,
@@ -141,18 +143,18 @@ func (n *Node) bootstrapConfig(cfg *config.Config) cluster.Config {
 		Secret:            cfg.ClusterSecret,
 		Password:          cfg.NodePassword(),
 		ElectionTimeout:   cfg.ElectionTimeout,
-		Log:               cluster.LogConfig{Store: cfg.LogStore},
+		Log:               raftnode.LogConfig{Store: cfg.LogStore},
 	}
 	if cfg.ReplicaOf != "" {
 		c.Discover = n.findCluster
 	}
 	for _, p := range cfg.Peers {
-		c.Peers = append(c.Peers, cluster.Peer(p))
+		c.Peers = append(c.Peers, datadir.Peer(p))
 	}
 	return c
 }
 
-func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
+func (n *Node) clusterConfig(cfg *config.Config) raftnode.Config {
 	c := n.bootstrapConfig(cfg)
 	c.Listen = func() ([]net.Listener, error) {
 		return listen.Port(context.Background(), cfg.BindAddresses(), cfg.RaftPort)
@@ -197,7 +199,7 @@ const (
 
 type clusterSource struct{ n *Node }
 
-var _ cluster.Source = clusterSource{}
+var _ raftnode.Source = clusterSource{}
 
 // Established returns the term in which this node is serving as master, or 0 if it is not. A Raft
 // leader that is not serving must not be reported as master.
@@ -214,7 +216,7 @@ func (s clusterSource) LowMemory() bool { return s.n.state.AboveCeiling() }
 
 type storedTimes struct{}
 
-var _ cluster.TimeReader = storedTimes{}
+var _ compaction.TimeReader = storedTimes{}
 
 func (storedTimes) Entry(cmd []byte) (int64, error)        { return raftfsm.EntryTime(cmd) }
 func (storedTimes) Snapshot(from io.Reader) (int64, error) { return raftfsm.SnapshotTime(from) }

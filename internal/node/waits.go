@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strconv"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
@@ -63,7 +63,7 @@ func (n *Node) reapOnPeerLoss(prev, cur *failover.State) {
 	}
 }
 
-func (n *Node) isDown(p *cluster.PeerView) bool { return !p.Contact && p.Age >= n.masterTimeout() }
+func (n *Node) isDown(p *raftnode.PeerView) bool { return !p.Contact && p.Age >= n.masterTimeout() }
 
 func (n *Node) reapWaiters(ctx context.Context) error {
 	for {

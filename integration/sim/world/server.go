@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/integration/internal/verify"
 	"github.com/holdfast/holdfast/integration/sim/kernel"
 	"github.com/holdfast/holdfast/internal/config"
-	consensus "github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/node"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
@@ -110,7 +110,7 @@ func (s *server) serve(l *life) error {
 	p := s.cluster.plan
 	n, err := node.Open(node.Config{
 		Directives: s.config(), Metrics: node.Disabled(), Log: s.logger(), Version: "simulated", Clock: s.host.Clock,
-		TuneLog: func(c *consensus.LogConfig) {
+		TuneLog: func(c *raftnode.LogConfig) {
 			c.SnapshotBytes, c.TrailingBytes, c.SegmentBytes = p.snapshotBytes, p.trailingBytes, p.segmentBytes
 		},
 	})

@@ -19,7 +19,9 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/consensus/applyguard"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/peernet"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/consensus/roster"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 )
@@ -38,7 +40,7 @@ const (
 type Handler struct {
 	*applyguard.Guard // nil until Open
 
-	raft   *cluster.Node
+	raft   *raftnode.Node
 	lookup func(name string) *command.Spec
 	log    *slog.Logger
 	stop   func(err error) // stops the node
@@ -46,7 +48,7 @@ type Handler struct {
 
 var (
 	_ raftfsm.Guard  = (*Handler)(nil)
-	_ cluster.Gossip = (*Handler)(nil)
+	_ peernet.Gossip = (*Handler)(nil)
 )
 
 // New returns a Handler that must be opened before use. stop is called if the node cannot continue.
@@ -56,7 +58,7 @@ func New(lookup func(name string) *command.Spec, log *slog.Logger, stop func(err
 
 // Open opens the guard in dir, which must be the given node's locked data directory, or "" if the
 // node is ephemeral.
-func (h *Handler) Open(node *cluster.Node, dir string) (err error) {
+func (h *Handler) Open(node *raftnode.Node, dir string) (err error) {
 	h.raft = node
 	if h.Guard, err = openGuard(node, dir); err != nil {
 		return err
@@ -64,7 +66,7 @@ func (h *Handler) Open(node *cluster.Node, dir string) (err error) {
 	return node.Handle(skipKind, h.serve)
 }
 
-func openGuard(node *cluster.Node, dir string) (*applyguard.Guard, error) {
+func openGuard(node *raftnode.Node, dir string) (*applyguard.Guard, error) {
 	if dir == "" {
 		return applyguard.OpenMemory()
 	}
@@ -220,9 +222,9 @@ func (h *Handler) SkipRequest(ctx context.Context, id string, down []string) err
 
 // checkDown verifies that the nodes declared down are members other than this node and that the
 // remaining voters form a quorum.
-func checkDown(v *cluster.View, down []string) error {
+func checkDown(v *raftnode.View, down []string) error {
 	for _, id := range down {
-		member := slices.ContainsFunc(v.Members, func(m cluster.Member) bool { return m.ID == id })
+		member := slices.ContainsFunc(v.Members, func(m roster.Member) bool { return m.ID == id })
 		if !member || id == v.Self {
 			return fmt.Errorf("WITHOUT requires the IDs of other members, but %.64q is not another member", id)
 		}
@@ -237,7 +239,7 @@ func checkDown(v *cluster.View, down []string) error {
 // round sends q to all members in parallel. Members that are declared down need not respond, but
 // the round still fails if one of them reports that it has applied the request.
 func (h *Handler) round(
-	ctx context.Context, v *cluster.View, q skipRequest, down []string,
+	ctx context.Context, v *raftnode.View, q skipRequest, down []string,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, skipTimeout)
 	defer cancel()

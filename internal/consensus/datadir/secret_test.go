@@ -36,7 +36,7 @@ func (m *rotationModel) elect(id int) {
 	m.nodes[id].term, m.nodes[id].stored = m.term, map[int]setVersion{}
 }
 
-// exchange sends the leader's set to a node, as package cluster does.
+// exchange sends the leader's set to a node, as package rotation does.
 func (m *rotationModel) exchange(id int) {
 	l, n := m.nodes[m.leader], m.nodes[id]
 	if l == n {

@@ -281,3 +281,12 @@ func ValidID(id string) bool {
 	}
 	return true
 }
+
+// MaxAddr is the maximum length of a node's address in bytes.
+const MaxAddr = 255
+
+// ValidAddr reports whether addr is in host:port format and at most MaxAddr bytes long.
+func ValidAddr(addr string) bool {
+	host, port, err := net.SplitHostPort(addr)
+	return err == nil && host != "" && port != "" && len(addr) <= MaxAddr
+}

@@ -25,6 +25,10 @@ const (
 	Bolt = "boltdb"
 )
 
+// MaxEntry is the size of the largest command that every store can hold. raft-wal cannot read
+// entries over 64 MiB.
+const MaxEntry = 60 << 20
+
 // Store is an on-disk log store.
 type Store interface {
 	raft.LogStore

@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
@@ -24,7 +24,7 @@ import (
 // Config configures a Checker. All fields are required.
 type Config struct {
 	Self    string // this node's ID
-	Cluster *cluster.Node
+	Cluster *raftnode.Node
 	Timeout time.Duration   // timeout for one exchange with a peer
 	Stop    func(err error) // stops this node because its state is corrupt
 	Log     *slog.Logger

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -37,7 +37,7 @@ func (s *ClusterSource) Topology() *clusterapi.Topology {
 	return t
 }
 
-func (s *ClusterSource) describe(v *cluster.View) clusterapi.View {
+func (s *ClusterSource) describe(v *raftnode.View) clusterapi.View {
 	cfg := &s.Source.cfg
 	view := clusterapi.View{
 		Self: s.ID(), Epoch: v.LeaderTerm, Endpoint: cfg.Settings.Config().ClusterEndpoint, At: cfg.Clock.WallMilli(),

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -30,7 +30,7 @@ func subscribe(t *testing.T, n *fixture) subscriber {
 }
 
 // after switches the node to view v and returns the events published as a result.
-func (l subscriber) after(v cluster.View) (events []string) {
+func (l subscriber) after(v raftnode.View) (events []string) {
 	l.n.follow(v)
 	l.n.events.publish(&v)
 	for _, m := range l.s.Take(nil) {
@@ -71,7 +71,7 @@ func TestRepliesComeBeforeEvents(t *testing.T) {
 		t.Errorf("first master: delay = %v, want 0", left)
 	}
 	l.after(first)
-	for _, v := range []cluster.View{first, none} {
+	for _, v := range []raftnode.View{first, none} {
 		if left := n.events.delay(&v); left != 0 {
 			t.Errorf("no new master: delay = %v, want 0", left)
 		}
@@ -105,7 +105,7 @@ func TestQueriesWaitForElection(t *testing.T) {
 	s, now := n.source, n.clock.Boot()
 	known, unknown, alone := viewWithMaster("n2", 5), viewWithMaster("", 6), viewWithMaster("", 6)
 	alone.Quorum = false
-	check := func(name string, v *cluster.View, want time.Duration) {
+	check := func(name string, v *raftnode.View, want time.Duration) {
 		t.Helper()
 		if got := s.waitUntil(v, now); got != want {
 			t.Errorf("%s: until %v, want %v", name, got, want)
@@ -171,7 +171,7 @@ func TestNewMasterIsPublishedOnce(t *testing.T) {
 func TestMasterIsPublishedAfterCatchUp(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
-	behind := func(leader string, term uint64) cluster.View {
+	behind := func(leader string, term uint64) raftnode.View {
 		v := viewWithMaster(leader, term)
 		v.Ready = false
 		return v
@@ -315,13 +315,13 @@ func TestAddressChangeIsPublished(t *testing.T) {
 	l := subscribe(t, n)
 	n.applyEntry("n2", 5)
 	v := viewWithMaster("n2", 5)
-	v.Peers = []cluster.PeerView{{ID: "n2", Info: []byte(`{"ID":"n2","RunID":"` + strings.Repeat("n2", 20) + `","DataHost":"10.0.0.2","DataPort":6379,"SentinelHost":"10.0.0.2","SentinelPort":26379}`)}}
+	v.Peers = []raftnode.PeerView{{ID: "n2", Info: []byte(`{"ID":"n2","RunID":"` + strings.Repeat("n2", 20) + `","DataHost":"10.0.0.2","DataPort":6379,"SentinelHost":"10.0.0.2","SentinelPort":26379}`)}}
 	l.after(v)
 	n.applyEntry("", 5) // stands in for the entry with the new address
 	if got := l.after(v); len(got) > 0 {
 		t.Errorf("published before replies changed: %q", got)
 	}
-	v.Peers = []cluster.PeerView{{ID: "n2", Info: []byte(strings.Replace(string(v.Peers[0].Info), "6379", "7000", 1))}}
+	v.Peers = []raftnode.PeerView{{ID: "n2", Info: []byte(strings.Replace(string(v.Peers[0].Info), "6379", "7000", 1))}}
 	got := l.after(v)
 	if channels(got) != strings.TrimSpace(strings.Repeat("+switch-master +slave +slave switch-master ", 2)) ||
 		got[0] != "+switch-master one 10.0.0.2 6379 10.0.0.2 7000" || got[4] != "+switch-master two 10.0.0.2 6379 10.0.0.2 7000" {
@@ -362,7 +362,7 @@ func TestEventQueueIsBounded(t *testing.T) {
 func TestRepliesMatchRecordedHealth(t *testing.T) {
 	n := newFixture(t)
 	v := viewWithMaster("n2", 5)
-	v.Peers = []cluster.PeerView{{ID: "n2", Contact: true, Linked: true}, {ID: "n3", Contact: true, Linked: true}}
+	v.Peers = []raftnode.PeerView{{ID: "n2", Contact: true, Linked: true}, {ID: "n3", Contact: true, Linked: true}}
 	down := func() (all []bool) {
 		for _, node := range n.source.Describe(&v).Nodes {
 			all = append(all, node.Down)
@@ -395,7 +395,7 @@ func TestRepliesMatchRecordedHealth(t *testing.T) {
 // node as the master until that is confirmed.
 func TestViewWithoutAMaster(t *testing.T) {
 	n := newFixture(t)
-	v := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
+	v := raftnode.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
 	if s := n.source.Describe(&v); !s.MasterKnown || s.Master != "n2" || len(s.Nodes) != 3 || s.Quorum != 2 {
 		t.Errorf("got %+v", s)
 	}
@@ -414,6 +414,6 @@ func TestViewWithoutAMaster(t *testing.T) {
 }
 
 // viewWithMaster returns n1's view with the given master.
-func viewWithMaster(leader string, term uint64) cluster.View {
-	return cluster.View{Self: "n1", Term: term, Quorum: true, Ready: true, Leader: leader, Voters: []string{"n1", "n2", "n3"}}
+func viewWithMaster(leader string, term uint64) raftnode.View {
+	return raftnode.View{Self: "n1", Term: term, Quorum: true, Ready: true, Leader: leader, Voters: []string{"n1", "n2", "n3"}}
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -195,7 +195,7 @@ func (e *Events) suspend(peer string) {
 const publishDelay = 100 * time.Millisecond
 
 // delay returns how much longer to wait before publishing the master in v.
-func (e *Events) delay(v *cluster.View) time.Duration {
+func (e *Events) delay(v *raftnode.View) time.Duration {
 	if known := e.published.Master; v.Leader == "" || known == "" && !e.published.Passive || known == v.Leader {
 		if v.Leader != "" {
 			e.candidate = sighting{} // the unpublished candidate is no longer the master
@@ -210,7 +210,7 @@ func (e *Events) delay(v *cluster.View) time.Duration {
 }
 
 // publish publishes the changes that query replies already reflect.
-func (e *Events) publish(v *cluster.View) {
+func (e *Events) publish(v *raftnode.View) {
 	e.identifyMaster(v.Leader, v.LeaderTerm)
 	if !e.caughtUp || !v.Ready {
 		e.trackStartup(v)
@@ -234,7 +234,7 @@ func (e *Events) publish(v *cluster.View) {
 // trackStartup follows cluster changes while this node catches up, without publishing events for
 // old log entries. If the master has changed by the time the node has caught up, existing
 // subscribers are notified.
-func (e *Events) trackStartup(v *cluster.View) {
+func (e *Events) trackStartup(v *raftnode.View) {
 	now := e.drain()
 	if _, ok := e.members.Lookup(v, v.Leader); v.Leader == "" || !ok {
 		return
@@ -253,7 +253,7 @@ func (e *Events) trackStartup(v *cluster.View) {
 // addressChanged reports whether a node's address differs from the published one. Query replies use
 // the address that the node itself sent, and that address may arrive after the log entry is
 // applied.
-func (e *Events) addressChanged(v *cluster.View) bool {
+func (e *Events) addressChanged(v *raftnode.View) bool {
 	for i := range e.published.Nodes {
 		known := &e.published.Nodes[i]
 		if m, ok := e.members.Lookup(v, known.ID); ok && (known.Data != m.DataAddr(e.settings.Config()) || known.Sentinel != m.SentinelAddr()) {
@@ -268,7 +268,7 @@ func (e *Events) addressChanged(v *cluster.View) bool {
 // snapshot. The log usually catches up quickly, so it first waits two election timeouts. It skips
 // the wait if there is no health record yet, because events are not derived from the log until
 // then.
-func (e *Events) publishUnlogged(v *cluster.View) {
+func (e *Events) publishUnlogged(v *raftnode.View) {
 	if e.published.Master == v.Leader {
 		e.behindSince = 0
 		return
@@ -305,7 +305,7 @@ func (e *Events) update(next sentinelapi.View) {
 
 // view builds the view to publish. Nodes and their health come from the log. Addresses are the same
 // as those in query replies.
-func (e *Events) view(v *cluster.View, r logState) sentinelapi.View {
+func (e *Events) view(v *raftnode.View, r logState) sentinelapi.View {
 	view := sentinelapi.View{
 		Names: e.settings.Config().MasterNames, Term: max(r.term, e.published.Term), Self: v.Self,
 		Master: v.Leader, MasterKnown: true, Recorded: len(r.health) > 0, Quorum: len(v.Voters)/2 + 1,

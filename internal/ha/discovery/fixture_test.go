@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/ha/registry"
@@ -63,12 +63,12 @@ func newFixture(t *testing.T, masterNames ...string) *fixture {
 }
 
 // follow updates the role as the failover controller would on a replica.
-func (n *fixture) follow(v cluster.View) {
+func (n *fixture) follow(v raftnode.View) {
 	n.state.View = v
 	n.state.State, _, _ = mastership.Next(n.state.State, mastership.Observed{
 		Now: n.clock.Boot(), Term: v.Term, Quorum: v.Quorum, Ready: v.Ready, Master: v.Leader,
 	})
 }
 
-func (*fixture) View() cluster.View            { return cluster.View{} }
+func (*fixture) View() raftnode.View           { return raftnode.View{} }
 func (*fixture) Confirm(context.Context) error { return mastership.ErrNotMaster }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/infoapi"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/registry"
@@ -20,7 +20,7 @@ import (
 
 // Cluster is the part of the Raft node that a Source uses.
 type Cluster interface {
-	View() cluster.View
+	View() raftnode.View
 	Confirm(ctx context.Context) error
 }
 
@@ -55,7 +55,7 @@ func (s *Source) Notify() { s.refreshed.Broadcast() }
 
 // StableView returns the cluster view used to answer queries, or nil if the master is about to
 // change.
-func (s *Source) StableView() *cluster.View {
+func (s *Source) StableView() *raftnode.View {
 	v := &s.cfg.State().View
 	if s.cfg.Raft.View().Leader != v.Leader {
 		return nil
@@ -80,7 +80,7 @@ func (s *Source) View() sentinelapi.View {
 	return s.Describe(&v)
 }
 
-func (s *Source) confirmedView() cluster.View {
+func (s *Source) confirmedView() raftnode.View {
 	v := s.awaitView()
 	if v.Leader == v.Self && v.Leader != "" {
 		ctx, cancel := context.WithTimeout(context.Background(), s.masterTimeout())
@@ -102,7 +102,7 @@ func (s *Source) maxWait() time.Duration { return 2 * s.masterTimeout() }
 // awaitView returns the cluster view, waiting briefly if a new master is expected. Without the
 // wait, clients would retry or give up, or would be sent to a master that is about to disconnect
 // them.
-func (s *Source) awaitView() cluster.View {
+func (s *Source) awaitView() raftnode.View {
 	last := s.cfg.Clock.Boot() + s.maxWait()
 	for {
 		refreshed := s.refreshed.Next()
@@ -123,7 +123,7 @@ func (s *Source) awaitView() cluster.View {
 // waitUntil returns the clock.Boot time until which a query should wait for a better view than v,
 // or 0 if there is no reason to wait. A node without a quorum does not wait, because other nodes
 // may have newer information.
-func (s *Source) waitUntil(v *cluster.View, now time.Duration) time.Duration {
+func (s *Source) waitUntil(v *raftnode.View, now time.Duration) time.Duration {
 	state := s.cfg.State()
 	switch held := state.Held; {
 	case v.LeaderTerm <= held.Term && now < held.Until:
@@ -141,7 +141,7 @@ func (s *Source) waitUntil(v *cluster.View, now time.Duration) time.Duration {
 }
 
 // Describe converts a cluster view to the Sentinel representation.
-func (s *Source) Describe(v *cluster.View) sentinelapi.View {
+func (s *Source) Describe(v *raftnode.View) sentinelapi.View {
 	cfg := s.cfg.Settings.Config()
 	view := sentinelapi.View{
 		Name:            cfg.MasterNames[0],
@@ -173,7 +173,7 @@ func (s *Source) Describe(v *cluster.View) sentinelapi.View {
 	return view
 }
 
-func (s *Source) describeNode(v *cluster.View, m registry.Entry) sentinelapi.Node {
+func (s *Source) describeNode(v *raftnode.View, m registry.Entry) sentinelapi.Node {
 	node := sentinelapi.Node{
 		ID:       m.ID,
 		RunID:    m.RunID,

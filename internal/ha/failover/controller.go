@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/ha/status"
@@ -15,7 +15,7 @@ import (
 
 // Cluster is the part of the Raft node that the Controller uses.
 type Cluster interface {
-	View() cluster.View
+	View() raftnode.View
 	Changed() <-chan struct{}
 	Notify()
 }
@@ -113,7 +113,7 @@ func (c *Controller) Run(ctx context.Context) error {
 
 // Refresh updates the role from v. It notifies the subscribers afterward, so that they cannot delay
 // a step-down. It must not be called concurrently with Run.
-func (c *Controller) Refresh(v cluster.View) {
+func (c *Controller) Refresh(v raftnode.View) {
 	r, prev := c.roles, c.roles.State()
 	_ = c.apply(c.observe(&v), v) // observations are never rejected
 	for _, fn := range r.onRefresh {
@@ -122,7 +122,7 @@ func (c *Controller) Refresh(v cluster.View) {
 	r.refreshed.Store(int64(r.cfg.Clock.Boot()))
 }
 
-func (c *Controller) observe(v *cluster.View) mastership.Observed {
+func (c *Controller) observe(v *raftnode.View) mastership.Observed {
 	r := c.roles
 	o := mastership.Observed{
 		Now: r.cfg.Clock.Boot(), Window: r.masterTimeout(), Term: v.Term,
@@ -138,7 +138,7 @@ func (c *Controller) observe(v *cluster.View) mastership.Observed {
 	return o
 }
 
-func (c *Controller) apply(e mastership.Event, v cluster.View) error {
+func (c *Controller) apply(e mastership.Event, v raftnode.View) error {
 	state, actions, err := mastership.Next(c.roles.State().State, e)
 	if err != nil {
 		return err
@@ -180,7 +180,7 @@ func (c *Controller) execute(a mastership.Action, s *State) {
 	case mastership.AcceptClients:
 		c.cfg.Clients.StopDrain()
 	case mastership.StopNode:
-		c.cfg.Stop(cluster.ErrStuck)
+		c.cfg.Stop(raftnode.ErrStuck)
 	}
 }
 

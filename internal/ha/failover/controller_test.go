@@ -8,29 +8,29 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/store"
 )
 
 // elected returns the view of a node that is the Raft leader in the given term.
-func elected(term uint64) cluster.View {
-	return cluster.View{Self: "n1", Term: term, Local: cluster.LocalView{RaftLeader: true}, Quorum: true, Voters: []string{"n1", "n2", "n3"}}
+func elected(term uint64) raftnode.View {
+	return raftnode.View{Self: "n1", Term: term, Local: raftnode.LocalView{RaftLeader: true}, Quorum: true, Voters: []string{"n1", "n2", "n3"}}
 }
 
 // A node becomes master once it is the Raft leader and its establishing entry is applied. Only then
 // does it report a serving term. It steps down when either condition no longer holds.
 func TestRoleFollowsView(t *testing.T) {
-	follower := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
+	follower := raftnode.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
 	established := elected(5)
 	established.IsLeader, established.Ready, established.Leader = true, true, "n1"
-	for name, end := range map[string]func(v *cluster.View){
-		"another leader elected": func(v *cluster.View) { *v = follower },
-		"higher term seen":       func(v *cluster.View) { v.Local.RaftLeader, v.IsLeader = false, false },
-		"quorum lost":            func(v *cluster.View) { v.Quorum = false },
-		"append stalled":         func(v *cluster.View) { v.IsLeader = false },
-		"elected again":          func(v *cluster.View) { v.Term, v.IsLeader = 7, false },
+	for name, end := range map[string]func(v *raftnode.View){
+		"another leader elected": func(v *raftnode.View) { *v = follower },
+		"higher term seen":       func(v *raftnode.View) { v.Local.RaftLeader, v.IsLeader = false, false },
+		"quorum lost":            func(v *raftnode.View) { v.Quorum = false },
+		"append stalled":         func(v *raftnode.View) { v.IsLeader = false },
+		"elected again":          func(v *raftnode.View) { v.Term, v.IsLeader = 7, false },
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newFixture(t)
@@ -94,12 +94,12 @@ func TestUnconfirmedMasterStepsDown(t *testing.T) {
 // A replica reports the master's address as long as the view has a leader.
 func TestReplicaReportsMasterAddress(t *testing.T) {
 	n := newFixture(t)
-	v := cluster.View{Self: "n1", Cluster: "c1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
+	v := raftnode.View{Self: "n1", Cluster: "c1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
 	n.follow(v)
 	if r := n.roles.Role(); r.Master || r.Loading || r.MasterHost != "10.0.0.2" || r.MasterPort != 6379 || !r.LinkUp {
 		t.Errorf("got %+v", r)
 	}
-	v.Peers = []cluster.PeerView{{ID: "n2", Info: []byte(`{"ID":"n2","RunID":"` + strings.Repeat("0", 40) + `","DataHost":"10.9.9.9","DataPort":7000}`)}}
+	v.Peers = []raftnode.PeerView{{ID: "n2", Info: []byte(`{"ID":"n2","RunID":"` + strings.Repeat("0", 40) + `","DataHost":"10.9.9.9","DataPort":7000}`)}}
 	n.follow(v)
 	if r := n.roles.Role(); r.MasterHost != "10.9.9.9" || r.MasterPort != 7000 {
 		t.Errorf("the master's own record was ignored: %+v", r)
@@ -116,7 +116,7 @@ func TestReplicaReportsMasterAddress(t *testing.T) {
 func TestFormerMasterExpectsClients(t *testing.T) {
 	t.Parallel()
 	n := newFixture(t)
-	replica := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
+	replica := raftnode.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
 	expires := func(what string) {
 		t.Helper()
 		for _, k := range []struct {
@@ -162,7 +162,7 @@ func TestParkedCommandsSurviveViewChanges(t *testing.T) {
 		if err := n.controller.apply(e, elected(5)); err != nil {
 			t.Fatal(err)
 		}
-		for _, v := range []cluster.View{elected(5), viewWithMaster("n2", 6), elected(7)} {
+		for _, v := range []raftnode.View{elected(5), viewWithMaster("n2", 6), elected(7)} {
 			n.follow(v)
 			if got := n.route; got != want {
 				t.Errorf("got route %d, want %d", got, want)
@@ -185,7 +185,7 @@ func TestCurrentHealth(t *testing.T) {
 	timeout := n.roles.masterTimeout()
 	v := elected(6)
 	v.Process = 77
-	v.Peers = []cluster.PeerView{
+	v.Peers = []raftnode.PeerView{
 		{ID: "n2", Contact: true, Age: timeout / 2, Process: 22},
 		{ID: "n3", Contact: false, Age: timeout, Process: 33},
 	}
@@ -245,6 +245,6 @@ func TestStepDownOrder(t *testing.T) {
 }
 
 // viewWithMaster returns n1's view with the given master.
-func viewWithMaster(leader string, term uint64) cluster.View {
-	return cluster.View{Self: "n1", Term: term, Quorum: true, Ready: true, Leader: leader, Voters: []string{"n1", "n2", "n3"}}
+func viewWithMaster(leader string, term uint64) raftnode.View {
+	return raftnode.View{Self: "n1", Term: term, Quorum: true, Ready: true, Leader: leader, Voters: []string{"n1", "n2", "n3"}}
 }

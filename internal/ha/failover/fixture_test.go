@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/redis/acl"
@@ -82,7 +82,7 @@ func (n *fixture) record(call string) {
 	n.calls = append(n.calls, call+role)
 }
 
-func (n *fixture) follow(v cluster.View) { n.controller.Refresh(v) }
+func (n *fixture) follow(v raftnode.View) { n.controller.Refresh(v) }
 
 // commitHealth simulates applying an entry with the given health records.
 func (n *fixture) commitHealth(health map[string]store.Health) {
@@ -91,7 +91,7 @@ func (n *fixture) commitHealth(health map[string]store.Health) {
 	n.members.SetSystem(&sys)
 }
 
-func (*fixture) View() cluster.View       { return cluster.View{} }
+func (*fixture) View() raftnode.View      { return raftnode.View{} }
 func (*fixture) Changed() <-chan struct{} { return nil }
 func (*fixture) Notify()                  {}
 func (*fixture) StartDrain()              {}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/redis/latency"
@@ -210,7 +210,7 @@ func (h *handover) settle() mastership.Result {
 	}
 	s.cfg.Proposer.Resume() // commands are accepted again only if this node is still the leader
 	switch {
-	case errors.Is(err, cluster.ErrStuck):
+	case errors.Is(err, raftnode.ErrStuck):
 		h.notify(err)
 		return mastership.Stuck
 	case err != nil:

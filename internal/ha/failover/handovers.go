@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
@@ -49,7 +49,7 @@ type Drainer interface {
 // HandoverConfig holds the dependencies of Handovers.
 type HandoverConfig struct {
 	Roles    *Roles
-	Raft     *cluster.Node
+	Raft     *raftnode.Node
 	Proposer *raftfsm.Proposer
 	Relay    *forward.Relay
 	Clients  Drainer
@@ -136,7 +136,7 @@ func (s *Handovers) priority(id string) int {
 	return s.roles.cfg.Members.Priority(&v, id)
 }
 
-func (s *Handovers) yield(v *cluster.View) {
+func (s *Handovers) yield(v *raftnode.View) {
 	now, priority := s.roles.cfg.Clock.Boot(), s.priority
 	var reason string
 	switch {
@@ -146,7 +146,7 @@ func (s *Handovers) yield(v *cluster.View) {
 		reason = "replica-priority is 0"
 	case v.Pressure.DiskLow: // this node would reject writes
 		reason, priority = "disk space is low", func(id string) int {
-			if slices.ContainsFunc(v.Peers, func(p cluster.PeerView) bool { return p.ID == id && p.DiskLow }) {
+			if slices.ContainsFunc(v.Peers, func(p raftnode.PeerView) bool { return p.ID == id && p.DiskLow }) {
 				return 0
 			}
 			return s.priority(id)

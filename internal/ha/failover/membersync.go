@@ -6,7 +6,7 @@ import (
 	"maps"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
@@ -28,7 +28,7 @@ type MemberSyncConfig struct {
 	Timeouts  *clock.Pausable
 	Log       *slog.Logger
 
-	View  func() cluster.View
+	View  func() raftnode.View
 	Level func() int // the cluster's apply level
 	// LastMaster returns the node that proposed the last applied establishing entry, or "" if it is
 	// unknown.
@@ -83,7 +83,7 @@ func (s *MemberSync) withTimeout(ctx context.Context) (context.Context, context.
 }
 
 // commitMembers commits the member record of each voter whose record in the log is out of date.
-func (s *MemberSync) commitMembers(ctx context.Context, v *cluster.View) {
+func (s *MemberSync) commitMembers(ctx context.Context, v *raftnode.View) {
 	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()
 	for _, id := range v.Voters {
@@ -99,7 +99,7 @@ func (s *MemberSync) commitMembers(ctx context.Context, v *cluster.View) {
 }
 
 // raiseLevel raises the cluster's apply level to the highest level that all nodes support.
-func (s *MemberSync) raiseLevel(ctx context.Context, v *cluster.View) {
+func (s *MemberSync) raiseLevel(ctx context.Context, v *raftnode.View) {
 	to := min(s.members.CommonLevel(v), command.SupportedLevel())
 	if to <= s.cfg.Level() {
 		return
@@ -113,7 +113,7 @@ func (s *MemberSync) raiseLevel(ctx context.Context, v *cluster.View) {
 
 // currentHealth returns this node's assessment of every voter whose address is in the log. deposed
 // is the ID of the master that has just failed, or "".
-func (s *MemberSync) currentHealth(v *cluster.View, deposed string) map[string]store.Health {
+func (s *MemberSync) currentHealth(v *raftnode.View, deposed string) map[string]store.Health {
 	recorded, members := s.members.Health(), s.members.Committed()
 	health := make(map[string]store.Health, len(v.Voters))
 	for _, id := range v.Voters {
@@ -131,7 +131,7 @@ func (s *MemberSync) currentHealth(v *cluster.View, deposed string) map[string]s
 
 // healthOf assesses one node, given its last recorded health. A node is down after two election
 // timeouts without contact. It is up again once it answers a ping sent after it was marked down.
-func (s *MemberSync) healthOf(v *cluster.View, id string, last store.Health) store.Health {
+func (s *MemberSync) healthOf(v *raftnode.View, id string, last store.Health) store.Health {
 	if id == v.Self {
 		return store.Health{Process: v.Process}
 	}
@@ -163,7 +163,7 @@ func (s *MemberSync) HealthAtElection() map[string]store.Health {
 // commitHealth commits the nodes' health if it has changed. It also commits at least once per term,
 // because replicating a new entry lets the followers learn promptly that the establishing entry was
 // committed.
-func (s *MemberSync) commitHealth(ctx context.Context, v *cluster.View) {
+func (s *MemberSync) commitHealth(ctx context.Context, v *raftnode.View) {
 	health, recorded := s.currentHealth(v, ""), s.members.Health()
 	if s.term == v.Term && maps.Equal(health, recorded) {
 		return
@@ -185,7 +185,7 @@ func (s *MemberSync) commitHealth(ctx context.Context, v *cluster.View) {
 	}
 }
 
-func (s *MemberSync) healthChanged(v *cluster.View) bool {
+func (s *MemberSync) healthChanged(v *raftnode.View) bool {
 	recorded := s.members.Health()
 	for _, id := range v.Voters {
 		if last, ok := recorded[id]; !ok || s.healthOf(v, id, last) != last {

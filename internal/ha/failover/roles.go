@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/ha/registry"
@@ -24,7 +24,7 @@ import (
 // State is an immutable snapshot of the node's role and the cluster view it was derived from.
 type State struct {
 	mastership.State
-	View cluster.View
+	View raftnode.View
 	Role topology.Role
 }
 
@@ -89,7 +89,7 @@ func NewRoles(cfg RolesConfig) *Roles {
 // Reset restores the initial state. wasMember is true if the node belonged to a cluster before it
 // was restarted. Reset must not be called once the Controller is running.
 func (r *Roles) Reset(wasMember bool) {
-	r.current.Store(r.derive(mastership.Start(r.cfg.Settings.Config().NodeID, wasMember), cluster.View{}))
+	r.current.Store(r.derive(mastership.Start(r.cfg.Settings.Config().NodeID, wasMember), raftnode.View{}))
 }
 
 // Subscribe registers functions to call after every refresh, whether or not the role has changed.
@@ -165,7 +165,7 @@ func (r *Roles) masterTimeout() time.Duration { return r.cfg.Settings.Config().M
 // No client may be served until then.
 func (r *Roles) awaitingUsers() bool { return r.cfg.Store.Users() == nil }
 
-func (r *Roles) derive(s mastership.State, v cluster.View) *State {
+func (r *Roles) derive(s mastership.State, v raftnode.View) *State {
 	master := s.Master()
 	role := topology.Role{
 		Master:            master,

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/bootstrap"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 )
 
@@ -33,7 +33,7 @@ func NewFinder(c *config.Config, dial DialFunc, importHint string) *Finder {
 }
 
 // Find queries the target. If there is no cluster to join, the error explains why and what to do.
-func (f *Finder) Find(ctx context.Context) (cluster.JoinTarget, error) {
+func (f *Finder) Find(ctx context.Context) (bootstrap.JoinTarget, error) {
 	at := f.Target()
 	target, err := f.prober.Probe(ctx, f.host, f.port)
 	if op, ok := errors.AsType[*net.OpError](err); ok {
@@ -46,19 +46,19 @@ func (f *Finder) Find(ctx context.Context) (cluster.JoinTarget, error) {
 	self, _ := registry.RunID(f.dir)
 	switch {
 	case err != nil:
-		return cluster.JoinTarget{}, fmt.Errorf("cannot query the replicaof target at %s: %w", at, err)
+		return bootstrap.JoinTarget{}, fmt.Errorf("cannot query the replicaof target at %s: %w", at, err)
 	case target.Kind == KindRedis:
-		return cluster.JoinTarget{}, fmt.Errorf("the replicaof target at %s is a Redis server, which Holdfast cannot join. The server was not modified. "+
+		return bootstrap.JoinTarget{}, fmt.Errorf("the replicaof target at %s is a Redis server, which Holdfast cannot join. The server was not modified. "+
 			"To migrate from it, start this node without replicaof and run: %s", at, f.importHint)
 	case target.Kind == KindSentinel:
-		return cluster.JoinTarget{}, fmt.Errorf("the replicaof target at %s is a Sentinel port; use the node's data port", at)
+		return bootstrap.JoinTarget{}, fmt.Errorf("the replicaof target at %s is a Sentinel port; use the node's data port", at)
 	case target.RunID == self:
-		return cluster.JoinTarget{}, fmt.Errorf("the replicaof target at %s is this node itself; to form a cluster, send "+
+		return bootstrap.JoinTarget{}, fmt.Errorf("the replicaof target at %s is this node itself; to form a cluster, send "+
 			"REPLICAOF NO ONE to one node and REPLICAOF HOST PORT to the others", at)
 	case target.Addr == "":
-		return cluster.JoinTarget{}, fmt.Errorf("the node at %s has no Raft port because it has no secret configured; set cluster-secret, masterauth or requirepass on it", at)
+		return bootstrap.JoinTarget{}, fmt.Errorf("the node at %s has no Raft port because it has no secret configured; set cluster-secret, masterauth or requirepass on it", at)
 	}
-	found := cluster.JoinTarget{Addrs: append([]string{target.Addr}, target.Members...), Cluster: target.Cluster}
+	found := bootstrap.JoinTarget{Addrs: append([]string{target.Addr}, target.Members...), Cluster: target.Cluster}
 	switch {
 	case target.Cluster != "":
 	case target.ReplicaOf == "":

@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/leadership"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/consensus/reconfig"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
@@ -26,7 +28,7 @@ import (
 // Config holds the dependencies of a Manager.
 type Config struct {
 	Settings  *config.Settings
-	Raft      *cluster.Node
+	Raft      *raftnode.Node
 	FSM       *raftfsm.FSM
 	Members   *registry.Registry
 	Roles     *failover.Roles
@@ -88,7 +90,7 @@ func (m *Manager) Status() []adminapi.Pair {
 	}
 }
 
-func leaseText(s *cluster.LeaseStats) string {
+func leaseText(s *leadership.LeaseStats) string {
 	if s.Reason == "" {
 		return "on"
 	}
@@ -128,10 +130,10 @@ func (m *Manager) Change(ctx context.Context, c adminapi.MemberChange) error {
 	defer cancel()
 	err := m.change(ctx, &c)
 	switch {
-	case errors.Is(err, cluster.ErrChangeUnknown):
+	case errors.Is(err, reconfig.ErrChangeUnknown):
 		m.cfg.Log.Warn("outcome of membership change is unknown", "err", err)
 		return resp.ErrInDoubt
-	case errors.Is(err, cluster.ErrNotMaster), errors.Is(err, mastership.ErrNotMaster):
+	case errors.Is(err, leadership.ErrNotMaster), errors.Is(err, mastership.ErrNotMaster):
 		return m.NotMaster("change the membership")
 	}
 	return err

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/leadership"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/consensus/rotation"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -23,19 +25,19 @@ func (m *Manager) ChangeSecret(ctx context.Context, secret string) (pending []st
 		}
 		secret = datadir.DeriveSecret(c.NodePassword())
 	}
-	pending, err = m.cfg.Raft.ChangeSecret(ctx, secret)
+	pending, err = m.cfg.Raft.Rotation().Rotate(ctx, secret)
 	switch {
-	case errors.Is(err, cluster.ErrSecretUnknown):
+	case errors.Is(err, rotation.ErrSecretUnknown):
 		m.cfg.Log.Warn("outcome of cluster secret change is unknown", "err", err)
 		return nil, resp.ErrInDoubt
-	case errors.Is(err, cluster.ErrNotMaster):
+	case errors.Is(err, leadership.ErrNotMaster):
 		return nil, m.NotMaster("change the cluster secret")
 	}
 	return pending, err
 }
 
-func secretText(n *cluster.Node) string {
-	changing, pending := n.SecretChange()
+func secretText(n *raftnode.Node) string {
+	changing, pending := n.Rotation().Status()
 	switch {
 	case n.Secret() == "":
 		return "none"

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -133,7 +133,7 @@ func (r *Registry) Encode(hashes map[string]string) []byte {
 	return raw
 }
 
-func (r *Registry) peerRecord(p *cluster.PeerView) *record {
+func (r *Registry) peerRecord(p *raftnode.PeerView) *record {
 	if last, _ := r.received.Load(p.ID); last != nil {
 		if cached, ok := last.(*record); ok && bytes.Equal(cached.raw, p.Info) {
 			return cached
@@ -170,7 +170,7 @@ func (r *Registry) Local() Entry {
 
 // Lookup returns the entry that node id has sent. If there is none, it returns the node's entry
 // from the log.
-func (r *Registry) Lookup(v *cluster.View, id string) (Entry, bool) {
+func (r *Registry) Lookup(v *raftnode.View, id string) (Entry, bool) {
 	if id == r.local.self.ID {
 		return r.Local(), true
 	}
@@ -183,7 +183,7 @@ func (r *Registry) Lookup(v *cluster.View, id string) (Entry, bool) {
 
 // Priority returns a node's replica-priority. Lower values are preferred, and a node with priority
 // 0 is never chosen as successor.
-func (r *Registry) Priority(v *cluster.View, id string) int {
+func (r *Registry) Priority(v *raftnode.View, id string) int {
 	if id == r.local.self.ID {
 		return r.settings.Config().ReplicaPriority
 	}
@@ -198,7 +198,7 @@ func (r *Registry) SetPromotion(c *status.Change) { r.promotion.Store(c) }
 
 // Promotion returns the record of how the leader in v last became master, or nil if that is
 // unknown.
-func (r *Registry) Promotion(v *cluster.View) *status.Change {
+func (r *Registry) Promotion(v *raftnode.View) *status.Change {
 	if p := v.Peer(v.Leader); p != nil {
 		return r.peerRecord(p).attrs.Promotion
 	}
@@ -246,7 +246,7 @@ func (r *Registry) Health() map[string]store.Health {
 
 // CommonLevel returns the highest apply level that all voters and all reachable non-voters support.
 // It returns 0 unless every voter is reachable and has an up-to-date record in the log.
-func (r *Registry) CommonLevel(v *cluster.View) int {
+func (r *Registry) CommonLevel(v *raftnode.View) int {
 	reachable := map[string]store.Member{r.local.self.ID: r.local.record()}
 	for i := range v.Peers {
 		p := &v.Peers[i]

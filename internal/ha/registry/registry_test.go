@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -42,10 +42,10 @@ func TestCommonLevel(t *testing.T) {
 				sys.Members[id] = member(id, level)
 			}
 			r.SetSystem(&sys)
-			v := cluster.View{Self: self, Voters: slices.Clone(x.voters)}
+			v := raftnode.View{Self: self, Voters: slices.Clone(x.voters)}
 			for _, id := range []string{a, b, c} {
 				level, known := x.sent[id]
-				p := cluster.PeerView{ID: id, Contact: id != x.away}
+				p := raftnode.PeerView{ID: id, Contact: id != x.away}
 				if known {
 					p.Info = New(&Advertiser{self: member(id, level)}, r.settings, nil).Encode(nil)
 				}

@@ -4,20 +4,20 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
 // Replication reports replication progress for ROLE, INFO and WAIT.
 type Replication struct {
-	raft     *cluster.Node
+	raft     *raftnode.Node
 	fsm      *raftfsm.FSM
 	registry *Registry
 }
 
 // NewReplication returns the replication status of a node.
-func NewReplication(raft *cluster.Node, fsm *raftfsm.FSM, r *Registry) Replication {
+func NewReplication(raft *raftnode.Node, fsm *raftfsm.FSM, r *Registry) Replication {
 	return Replication{raft, fsm, r}
 }
 

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -104,7 +104,7 @@ func (s *SettingsCheck) Overridden() bool {
 
 // Compare checks this node's settings against the cluster's and the peers', and logs any changes.
 // It must not be called concurrently.
-func (s *SettingsCheck) Compare(v *cluster.View) {
+func (s *SettingsCheck) Compare(v *raftnode.View) {
 	if sys := s.registry.System(); v.Ready && sys != nil && sys.Settings != (store.Settings{}) && !s.compared {
 		s.compared = true
 		if s.Overridden() {
@@ -139,7 +139,7 @@ func (s *SettingsCheck) Compare(v *cluster.View) {
 
 // differences returns, for each setting, the peers with a different value. For a peer that is
 // unreachable or uses a different secret, the previous result is kept.
-func (s *SettingsCheck) differences(v *cluster.View, last map[string][]string) map[string][]string {
+func (s *SettingsCheck) differences(v *raftnode.View, last map[string][]string) map[string][]string {
 	next := map[string][]string{}
 	ours := s.Hashes()
 	for i := range v.Peers {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -42,7 +42,7 @@ func TestMissingHashesAreNotCompared(t *testing.T) {
 		{"same password", report(hashCommon(with("a"), "s")), true, ""},
 		{"unreachable after a match", report(hashCommon(with("b"), "s")), false, ""},
 	} {
-		check.Compare(&cluster.View{Peers: []cluster.PeerView{{ID: "n2", Contact: step.contact, Info: step.info}}})
+		check.Compare(&raftnode.View{Peers: []raftnode.PeerView{{ID: "n2", Contact: step.contact, Info: step.info}}})
 		if got := strings.Join(check.Mismatched(), ","); got != step.want {
 			t.Errorf("%s: Mismatched() = %q, want %q", step.what, got, step.want)
 		}
@@ -76,8 +76,8 @@ func TestClusterEvictionPolicyWarning(t *testing.T) {
 		s := check.configured
 		s.MaxMemory, s.Policy = 1<<20, policy
 		check.registry.SetSystem(&store.System{Settings: s})
-		check.Compare(&cluster.View{Ready: true})
-		check.Compare(&cluster.View{Ready: true})
+		check.Compare(&raftnode.View{Ready: true})
+		check.Compare(&raftnode.View{Ready: true})
 		if got := strings.Count(log.String(), "which logs users out"); got != 0 != warned || got > 1 {
 			t.Errorf("policy %q: got %d warnings", policy, got)
 		}

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/probe"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -24,7 +24,7 @@ const (
 type WallClocks struct {
 	log   *slog.Logger
 	self  string // node ID
-	peers func() cluster.Clocks
+	peers func() probe.Clocks
 	fsm   *raftfsm.FSM
 	clock clock.Clock
 	beat  chan struct{}
@@ -34,7 +34,7 @@ type WallClocks struct {
 
 // NewWallClocks returns a WallClocks for the node with the given ID. The peers function returns the
 // latest clock readings.
-func NewWallClocks(log *slog.Logger, self string, c clock.Clock, fsm *raftfsm.FSM, peers func() cluster.Clocks) *WallClocks {
+func NewWallClocks(log *slog.Logger, self string, c clock.Clock, fsm *raftfsm.FSM, peers func() probe.Clocks) *WallClocks {
 	return &WallClocks{
 		log: log, self: self, clock: c, fsm: fsm, peers: peers,
 		beat: make(chan struct{}, 1), warned: map[string]time.Duration{},

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/probe"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
@@ -20,7 +20,7 @@ import (
 func newTestWallClocks(out io.Writer) (*WallClocks, *clock.Fake) {
 	log, fake := slog.New(slog.NewTextHandler(out, nil)), &clock.Fake{}
 	fake.Advance(time.Hour)
-	w := NewWallClocks(log, "n1", fake, nil, func() cluster.Clocks { return cluster.Clocks{} })
+	w := NewWallClocks(log, "n1", fake, nil, func() probe.Clocks { return probe.Clocks{} })
 	w.fsm = raftfsm.New(raftfsm.Config{
 		Store: store.New(1), Lookup: func(string) *command.Spec { return nil }, Clock: fake, Log: log, Clocks: w.Voters,
 	})

@@ -3,7 +3,7 @@ package monitor
 import (
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 )
 
@@ -16,7 +16,7 @@ type absence struct {
 }
 
 // observe records a latency event at the end of each period without a master.
-func (a *absence) observe(v *cluster.View, now time.Duration, delays *latency.Events) {
+func (a *absence) observe(v *raftnode.View, now time.Duration, delays *latency.Events) {
 	if v.Leader == "" {
 		a.absent = true
 		return

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 )
 
@@ -28,7 +28,7 @@ func TestAbsenceStartsAtLastContact(t *testing.T) {
 		{now: 2400 * ms, master: "n3", longest: 410 * ms},
 		{now: 2450 * ms, master: "n2", age: 5 * ms, longest: 410 * ms}, // a handover
 	} {
-		v := cluster.View{Leader: at.master, Peers: []cluster.PeerView{{ID: at.master, Age: at.age}}}
+		v := raftnode.View{Leader: at.master, Peers: []raftnode.PeerView{{ID: at.master, Age: at.age}}}
 		a.observe(&v, at.now, delays)
 		if _, longest := delays.History(latency.EventNoMaster); longest != at.longest {
 			t.Errorf("at %v: %v, want %v", at.now, longest, at.longest)
@@ -54,7 +54,7 @@ func TestNoMasterWarningIgnoresTimeBeforeJoin(t *testing.T) {
 		{now: 100 * time.Second, cluster: "c"},
 		{now: 127 * time.Second, cluster: "c", warn: true},
 	} {
-		if warn := a.shouldWarn(&cluster.View{Cluster: at.cluster}, at.now, start+at.now); warn != at.warn {
+		if warn := a.shouldWarn(&raftnode.View{Cluster: at.cluster}, at.now, start+at.now); warn != at.warn {
 			t.Errorf("after %v in cluster %q: %v", at.now, at.cluster, warn)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
@@ -83,7 +83,7 @@ func (m *Monitor) measure() point {
 
 // replicationLag returns how many entries this node is behind the most advanced peer. It returns
 // nil without a master, because the node then cannot tell what it has missed.
-func replicationLag(v *cluster.View, applied uint64) *uint64 {
+func replicationLag(v *raftnode.View, applied uint64) *uint64 {
 	if v.Leader == "" {
 		return nil
 	}

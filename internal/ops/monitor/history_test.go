@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 )
 
@@ -58,7 +58,7 @@ func TestHistoryIsBounded(t *testing.T) {
 
 // Lag is measured against the most advanced peer, and is unknown without a master.
 func TestReplicationLag(t *testing.T) {
-	v := &cluster.View{Peers: []cluster.PeerView{{Applied: 90}, {Applied: 70}}}
+	v := &raftnode.View{Peers: []raftnode.PeerView{{Applied: 90}, {Applied: 70}}}
 	if lag := replicationLag(v, 50); lag != nil {
 		t.Errorf("without a master: %d", *lag)
 	}

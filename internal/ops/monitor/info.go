@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/infoapi"
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 	"github.com/holdfast/holdfast/internal/security/certs"
@@ -55,7 +55,7 @@ func (m *Monitor) storeStats() storeStats {
 
 // raftLines returns the Raft section of INFO. The highest apply level that this release supports is
 // passed in supported.
-func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) []config.Setting {
+func raftLines(v *raftnode.View, fsm *raftfsm.FSM, digest uint64, supported int) []config.Setting {
 	role := "follower"
 	if v.Local.RaftLeader {
 		role = "leader"

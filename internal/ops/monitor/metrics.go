@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/activity"
 	"github.com/holdfast/holdfast/internal/frontend/exporter"
 	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
@@ -23,8 +23,8 @@ import (
 type sample struct {
 	m        *Monitor
 	role     topology.Role
-	view     cluster.View
-	raft     cluster.Stats
+	view     raftnode.View
+	raft     raftnode.Stats
 	fsm      raftfsm.Stats
 	applied  uint64
 	proposer raftfsm.ProposerStats

@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/consensus/crashloop"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
@@ -43,7 +43,7 @@ type Config struct {
 	Store     *store.Store
 	FSM       *raftfsm.FSM
 	Proposer  *raftfsm.Proposer
-	Raft      *cluster.Node
+	Raft      *raftnode.Node
 	CrashLoop *crashloop.Handler
 	Digests   *digestcheck.Checker
 

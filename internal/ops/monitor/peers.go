@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -63,7 +63,7 @@ func (c *cache[T]) get(ctx context.Context, clk clock.Clock, query func(context.
 
 // queryPeers queries the given nodes concurrently and returns their responses in the same order.
 // The response is nil for this node, and for a peer that is unreachable or does not answer in time.
-func queryPeers[T any](ctx context.Context, raft *cluster.Node, v *cluster.View, ids []string, kind string) []*T {
+func queryPeers[T any](ctx context.Context, raft *raftnode.Node, v *raftnode.View, ids []string, kind string) []*T {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	responses := make([]*T, len(ids))
@@ -77,7 +77,7 @@ func queryPeers[T any](ctx context.Context, raft *cluster.Node, v *cluster.View,
 	return responses
 }
 
-func query[T any](ctx context.Context, raft *cluster.Node, id, kind string) *T {
+func query[T any](ctx context.Context, raft *raftnode.Node, id, kind string) *T {
 	conn, err := raft.Dial(ctx, id, kind)
 	if err != nil {
 		return nil

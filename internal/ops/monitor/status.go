@@ -8,7 +8,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/consensus/roster"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -66,7 +67,7 @@ type lag struct {
 
 // observe reports whether the node is lagging, and sets a new target once it has reached the
 // previous one. A node that has missed a target lags until it meets one in time or draws level.
-func (l *lag) observe(v *cluster.View, applied uint64, now time.Duration) bool {
+func (l *lag) observe(v *raftnode.View, applied uint64, now time.Duration) bool {
 	overdue := now-l.since > maxLag
 	if applied < l.target {
 		l.late = l.late || overdue
@@ -82,7 +83,7 @@ func (l *lag) observe(v *cluster.View, applied uint64, now time.Duration) bool {
 }
 
 // trackMaster records a new master, along with the reason it gave for its promotion.
-func (m *Monitor) trackMaster(v *cluster.View) {
+func (m *Monitor) trackMaster(v *raftnode.View) {
 	known := m.recentMasters()
 	if v.Leader == "" || len(known) > 0 && known[0].Term >= v.LeaderTerm {
 		return
@@ -109,9 +110,9 @@ type alarm struct {
 }
 
 // shouldWarn reports whether to log a warning, given the time elapsed without a master. The time
-// before the node joined a cluster does not count, because package cluster logs its own messages
+// before the node joined a cluster does not count, because package bootstrap logs its messages
 // during that period.
-func (a *alarm) shouldWarn(v *cluster.View, elapsed, now time.Duration) bool {
+func (a *alarm) shouldWarn(v *raftnode.View, elapsed, now time.Duration) bool {
 	if v.Cluster == "" {
 		a.outside = now
 	}
@@ -122,7 +123,7 @@ func (a *alarm) shouldWarn(v *cluster.View, elapsed, now time.Duration) bool {
 	return true
 }
 
-func (m *Monitor) warn(v *cluster.View, elapsed time.Duration) {
+func (m *Monitor) warn(v *raftnode.View, elapsed time.Duration) {
 	if m.alarm.shouldWarn(v, elapsed, m.cfg.Clock.Boot()) {
 		m.cfg.Log.Warn(m.localView(v).Judge().Advice)
 	}
@@ -231,7 +232,7 @@ func mergeNode(seen, reported status.Node) status.Node {
 }
 
 // localView returns the cluster status without querying any peer.
-func (m *Monitor) localView(v *cluster.View) *status.Cluster {
+func (m *Monitor) localView(v *raftnode.View) *status.Cluster {
 	self := m.selfStatus()
 	c := &status.Cluster{ReportedBy: v.Self, ID: v.Cluster, Waiting: v.Local.Waiting, Master: v.Leader, Quorum: v.Quorum, Masters: self.Masters, Primacy: self.Primacy}
 	c.Ephemeral = m.cfg.Settings.Config().Ephemeral
@@ -243,7 +244,7 @@ func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 	}
 	members := v.Members
 	if len(members) == 0 {
-		members = []cluster.Member{{ID: v.Self, Voter: true}} // Raft is not running yet
+		members = []roster.Member{{ID: v.Self, Voter: true}} // Raft is not running yet
 	}
 	for _, member := range members {
 		node := status.Node{ID: member.ID, Role: status.Replica, Votes: member.Voter, Responding: member.ID == v.Self, Ready: true}

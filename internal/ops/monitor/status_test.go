@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/status"
 )
 
@@ -54,7 +54,7 @@ func TestLagLastsUntilTheNodeKeepsUp(t *testing.T) {
 		{15, 50, true}, {30, 60, true}, {50, 70, false}, // reaches one target late, and the next in time
 		{50, 70, false}, {50, 70, false}, {50, 70, true}, {70, 70, false}, // stalls, then draws level
 	} {
-		v := cluster.View{Peers: []cluster.PeerView{{Contact: true, Applied: step.peer}, {Applied: 100}}}
+		v := raftnode.View{Peers: []raftnode.PeerView{{Contact: true, Applied: step.peer}, {Applied: 100}}}
 		if got := l.observe(&v, step.own, time.Duration(i)*time.Second); got != step.want {
 			t.Errorf("step %d: lagging is %t, want %t", i, got, step.want)
 		}

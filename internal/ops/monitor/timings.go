@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 )
 
@@ -38,8 +38,8 @@ func NewTimings(delays *latency.Events) *Timings {
 }
 
 // Observe returns callbacks that feed the histograms. The snapshot callback also calls onSnapshot.
-func (t *Timings) Observe(onSnapshot func(took time.Duration, err error)) cluster.Observe {
-	return cluster.Observe{
+func (t *Timings) Observe(onSnapshot func(took time.Duration, err error)) raftnode.Observe {
+	return raftnode.Observe{
 		StoreLogs: func(d time.Duration) {
 			t.fsync.Observe(d.Seconds())
 			t.delays.Record(latency.EventLogSync, d)

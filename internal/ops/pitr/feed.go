@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 )
@@ -15,7 +15,7 @@ import (
 // Feed serves this node's log and snapshots in chunks to remote backup clients. It is safe for
 // concurrent use.
 type Feed struct {
-	raft *cluster.Node
+	raft *raftnode.Node
 
 	mu       sync.Mutex // held while a chunk is read
 	from     *logSource

@@ -12,14 +12,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
 // Log provides access to the committed log and the snapshots of a running node.
 type Log struct {
-	Raft    *cluster.Node
+	Raft    *raftnode.Node
 	FSM     *raftfsm.FSM
 	Table   *command.Table
 	Skipped func(term, index uint64) []int // returns the units of an entry that RAFT SKIP has skipped

@@ -1,0 +1,189 @@
+package bootstrap
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
+	"github.com/holdfast/holdfast/internal/consensus/roster"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+)
+
+// Joining an existing cluster:
+//
+//   - An empty node asks to be added. If its ID belongs to a member, that member must have lost its
+//     disk, so the leader first commits its removal. This ensures that votes and acknowledgments of
+//     the old and new disks are never counted together. A node that missed the removal cannot win
+//     an election with the empty node's vote, because a majority that excludes the empty node has
+//     committed the removal. The leader then adds the node as a nonvoter and sends it the cluster
+//     ID and the current term. Only then does the node start Raft.
+//   - The node asks to be promoted. The leader agrees once the node has caught up (see
+//     package reconfig) and reached StageFormed. From then on, the node refuses to start if its Raft
+//     files are missing.
+//   - If a peer rejects a node as unknown, the node asks the leader whether it is still a member,
+//     and stops if it is not.
+
+// join asks the nodes at addrs to add this empty node. If that fails, the View shows the given
+// reason for waiting together with the error.
+func (f *Bootstrapper) join(ctx context.Context, addrs []string, wait string) error {
+	request := []byte{reqJoin, 0}
+	lastNotice := f.lastNotice.Load()
+	if f.cfg.joins() || lastNotice != nil && lastNotice.isInvitation() {
+		request[1] = 1
+	}
+	request = peerconn.AppendString(request, f.store.Identity().FormerCluster)
+	if lastNotice != nil {
+		request = peerconn.AppendString(request, lastNotice.member)
+	}
+	response, rest, err := f.requestLeader(ctx, addrs, request)
+	if err == nil {
+		err = f.handleJoinResponse(response, &rest)
+	}
+	if own := (*datadir.WriteError)(nil); errors.As(err, &own) {
+		return own.Err
+	}
+	switch {
+	case err == nil:
+	// The wait message already explains this error.
+	case wait != "" && strings.HasSuffix(err.Error(), (&peerconn.RejectedError{Verdict: peerconn.NoCluster}).Error()):
+		f.setJoining(wait)
+	default:
+		f.setJoining(cmp.Or(wait, "waiting for a cluster to add this node") + " (" + err.Error() + ")")
+	}
+	return nil
+}
+
+func (f *Bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder) error {
+	switch response {
+	case respRejoin:
+		claim := rest.Str()
+		if !rest.Done() || claim == "" || len(claim) > peerconn.MaxClusterID {
+			return peerconn.ErrMalformed
+		}
+		return f.store.Update(func(id *datadir.Identity) {
+			id.FormerCluster = claim
+			if c := f.lastNotice.Load(); c != nil {
+				// Store the member list, because notices stop arriving once the old member is
+				// removed.
+				id.Peers = c.members
+			}
+		})
+	case respNotMember:
+		if c := f.lastNotice.Swap(nil); c != nil {
+			f.foreign.Store(&c.cluster)
+		}
+		return errors.New("the cluster's master does not recognize this node as a member")
+	case respAdded:
+	default:
+		return errors.New("unrecognized response to the join request")
+	}
+	e, err := parseJoinResponse(rest)
+	if err != nil {
+		return err
+	}
+	// Store the term first. With an older term, this node could be mistaken for the voter it
+	// replaces.
+	if err := f.store.Stable.SetTerm(e.term); err != nil {
+		return &datadir.WriteError{Err: err}
+	}
+	err = f.store.Update(func(id *datadir.Identity) {
+		id.Stage, id.ClusterID, id.FormerCluster = datadir.StageJoining, e.cluster, ""
+		id.JoinIndex, id.WantsVote, id.Peers = e.index, true, peersOf(e.members)
+	})
+	if err == nil {
+		f.roster.Seed()
+		f.host.Log.Info("joined cluster", "cluster", e.cluster, "index", e.index, "term", e.term)
+	}
+	return err
+}
+
+// Maintain runs until the node stops. It checks whether this node has been removed and, if the node
+// was recently added, requests its promotion.
+func (f *Bootstrapper) Maintain(ctx context.Context) {
+	for clock.Sleep(ctx, f.host.ElectionTimeout) {
+		if err := f.maintainOnce(ctx); err != nil {
+			f.host.Fail(err)
+			return
+		}
+	}
+}
+
+func (f *Bootstrapper) maintainOnce(ctx context.Context) error {
+	if err := f.checkRival(); err != nil {
+		return err
+	}
+	id, latest := f.store.Identity(), f.roster.Latest()
+	self, member := roster.Find(latest.Members, f.host.ID)
+	_, leading := f.host.EstablishedTerm()
+	switch {
+	case id.AwaitsSecond && len(latest.Voters) >= 2 && latest.Index <= f.host.Raft().CommitIndex():
+		f.host.Log.Info("second node has become a voter; the cluster is now serving clients")
+		f.setWaiting("")
+		return f.store.Update(func(id *datadir.Identity) { id.AwaitsSecond = false })
+	case id.AwaitsSecond:
+		f.wait("cluster is not serving clients yet", "the second node is not a voter yet")
+	case f.membersChanged(&latest):
+		return f.store.Update(func(id *datadir.Identity) { id.Peers = peersOf(latest.Members) })
+	case id.Stage == datadir.StageJoining && f.host.Raft().LastIndex() > 0:
+		// From this stage on, the node does not start if its Raft files are missing.
+		return f.store.Update(func(id *datadir.Identity) { id.Stage = datadir.StageFormed })
+	case id.WantsVote && member && self.Voter && latest.Index > id.JoinIndex:
+		return f.recordPromotion()
+	case f.net.MaybeRemoved() && !leading:
+		response, _, err := f.requestLeader(ctx, f.roster.Addresses(), []byte{reqCheckMember})
+		if err == nil && response == respNotMember {
+			return roster.ErrRemoved
+		}
+	case id.WantsVote && id.Stage == datadir.StageFormed && member && !self.Voter:
+		_, _, err := f.requestLeader(ctx, f.roster.Addresses(), []byte{reqPromote})
+		if err == nil {
+			// By the next call the node may have been demoted, and would request promotion again.
+			return f.recordPromotion()
+		}
+		f.setJoining("this node is replicating but is not a voter yet: " + err.Error())
+	}
+	return nil
+}
+
+// recordPromotion stops the node from requesting promotion.
+func (f *Bootstrapper) recordPromotion() error {
+	f.host.Log.Info("this node is now a voter")
+	f.setWaiting("")
+	return f.store.Update(func(id *datadir.Identity) { id.WantsVote = false })
+}
+
+// membersChanged reports whether a committed membership change must be saved in the identity. A
+// node without a static peer list relies on the saved members when it restarts.
+func (f *Bootstrapper) membersChanged(latest *roster.Configuration) bool {
+	id := f.store.Identity()
+	return !f.cfg.listed() && id.Stage == datadir.StageFormed && latest.Index > id.JoinIndex && latest.Index <= f.host.Raft().CommitIndex() &&
+		!slices.Equal(id.Peers, peersOf(latest.Members))
+}
+
+func peersOf(members []roster.Member) []datadir.Peer {
+	list := make([]datadir.Peer, 0, len(members))
+	for _, m := range members {
+		list = append(list, datadir.Peer{ID: m.ID, Addr: m.Addr})
+	}
+	return list
+}
+
+// WatchRemoval stops the node a short while after its own log shows that it was removed. The delay
+// lets a leader that removed itself send its last responses. Calls must not overlap.
+func (f *Bootstrapper) WatchRemoval(commit uint64, now time.Duration) {
+	latest := f.roster.Latest()
+	_, member := roster.Find(latest.Members, f.host.ID)
+	switch {
+	case member || latest.Index == 0 || latest.Index > commit || latest.Index <= f.store.Identity().JoinIndex:
+		f.missingSince = 0
+	case f.missingSince == 0:
+		f.missingSince = now
+	case now-f.missingSince > f.host.ContactWindow():
+		f.host.Fail(roster.ErrRemoved)
+	}
+}
