@@ -64,17 +64,17 @@ type Settings struct {
 	ScriptMemoryBytes    int64
 }
 
-// Default script limits.
+// Defaults of script-time-limit and script-memory-limit.
 const (
-	defaultScriptMilli  = 1000
-	defaultScriptMemory = 64 << 20
+	DefaultScriptMilli  = 1000
+	DefaultScriptMemory = 64 << 20
 )
 
 // ScriptMilli returns the script time limit in nominal milliseconds.
-func (s Settings) ScriptMilli() int64 { return cmp.Or(s.ScriptTimeLimitMilli, defaultScriptMilli) }
+func (s Settings) ScriptMilli() int64 { return cmp.Or(s.ScriptTimeLimitMilli, DefaultScriptMilli) }
 
 // ScriptMemory returns the script memory limit in bytes.
-func (s Settings) ScriptMemory() int64 { return cmp.Or(s.ScriptMemoryBytes, defaultScriptMemory) }
+func (s Settings) ScriptMemory() int64 { return cmp.Or(s.ScriptMemoryBytes, DefaultScriptMemory) }
 
 // Member is the client-visible information about a node.
 type Member struct {

@@ -1,22 +1,25 @@
 package config
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/holdfast/holdfast/store"
+)
 
 const groupScripts = "Scripts and functions"
 
 // Allowed ranges for the script limits.
 const (
-	maxScriptMilli      = 60_000
-	minScriptMemory     = 8 * mib
-	defaultScriptMemory = 64 * mib
-	maxScriptMemory     = 1 << 40
+	maxScriptMilli  = 60_000
+	minScriptMemory = 8 * mib
+	maxScriptMemory = 1 << 40
 	// A script-memory-limit above the default must not exceed memory-limit/scriptMemoryDivisor.
 	scriptMemoryDivisor = 4
 )
 
 var scriptDirectives = []Directive{
 	{
-		Name: "script-time-limit", Group: groupScripts, Default: "1000",
+		Name: "script-time-limit", Group: groupScripts, Default: fmt.Sprint(store.DefaultScriptMilli),
 		Mutable: true, Replicated: true,
 		Short: "Approximate run time in milliseconds after which a script is aborted and rolled back.",
 		Long: "The limit is enforced by estimating the cost of each operation rather than reading a clock, so that all nodes abort a script at the same instruction; the actual run time depends on the machine. " +
@@ -24,7 +27,7 @@ var scriptDirectives = []Directive{
 		kind: intKind(func(c *Config) *int { return &c.ScriptTimeLimit }, 1, maxScriptMilli),
 	},
 	{
-		Name: "script-memory-limit", Group: groupScripts, Default: "64mb",
+		Name: "script-memory-limit", Group: groupScripts, Default: fmt.Sprint(store.DefaultScriptMemory/mib, "mb"),
 		Mutable: true, Replicated: true,
 		Short: "Memory that a script may use before it is aborted and rolled back.",
 		Long:  "Must be at least 8mb. A value above the default is rejected if it exceeds a quarter of the node's `memory-limit`.",
@@ -46,7 +49,7 @@ func (c *Config) EffectiveMemoryLimit(machine int64) int64 {
 // of EffectiveMemoryLimit(machine).
 func (c *Config) CheckScriptMemory(machine int64) error {
 	limit := c.EffectiveMemoryLimit(machine)
-	if limit == 0 || c.ScriptMemoryLimit <= max(defaultScriptMemory, limit/scriptMemoryDivisor) {
+	if limit == 0 || c.ScriptMemoryLimit <= max(store.DefaultScriptMemory, limit/scriptMemoryDivisor) {
 		return nil
 	}
 	return fmt.Errorf("script-memory-limit (%d bytes) exceeds a quarter of memory-limit "+
