@@ -54,10 +54,6 @@ type ProposerConfig struct {
 	Timeout time.Duration
 	// Timeouts is the clock that measures Timeout; nil means real time.
 	Timeouts *clock.Pausable
-	// Throttled, if set, reports whether a call is not allowed to run yet. In that case, all
-	// unexecuted requests in the call's batch fail with resp.ErrScriptThrottled. The function must
-	// be cheap.
-	Throttled func(c *command.Call) bool
 	// Alone, if set, reports whether this node is the only one that can become the master. In that
 	// case, proposals never time out, no matter how slow the disk is.
 	Alone func() bool
@@ -158,7 +154,7 @@ func (p *Proposer) Submit(b *command.Batch) {
 		all.end(command.Rejected, resp.Err(err))
 		return
 	}
-	if p.throttled(&all) {
+	if all.throttled() {
 		all.end(command.Rejected, throttledReply)
 		return
 	}

@@ -101,12 +101,9 @@ func (p *Proposer) awaitsTurnLocked() bool {
 }
 
 // throttled reports whether t contains a script that must not run yet.
-func (p *Proposer) throttled(t *part) bool {
-	if p.cfg.Throttled == nil {
-		return false
-	}
+func (t *part) throttled() bool {
 	for i := t.from; i < t.to; i++ {
-		if t.batch.Requests[i].Any(p.cfg.Throttled) {
+		if t.batch.Requests[i].Throttled() {
 			return true
 		}
 	}
@@ -117,7 +114,7 @@ func (p *Proposer) throttled(t *part) bool {
 // queued. The rest of the part's batch is rejected too. f must not have been sent.
 func (p *Proposer) dropThrottled(f *proposal) {
 	f.parts = slices.DeleteFunc(f.parts, func(t part) bool {
-		if !p.throttled(&t) {
+		if !t.throttled() {
 			return false
 		}
 		t.to = t.total

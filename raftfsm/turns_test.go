@@ -18,12 +18,10 @@ import (
 const endlessScript = "redis.call('get', 'k') while true do end"
 
 // newWithShortScripts returns a master on which endlessScript exhausts an entry's work budget.
-func newWithShortScripts(
-	t *testing.T, table *command.Table, change ...func(*raftfsm.ProposerConfig),
-) *rig {
+func newWithShortScripts(t *testing.T, table *command.Table) *rig {
 	t.Helper()
 	r := newFSMWithTable(t, table)
-	r.run(append(change, func(c *raftfsm.ProposerConfig) { c.Settings.ScriptTimeLimitMilli = 20 })...)
+	r.run(func(c *raftfsm.ProposerConfig) { c.Settings.ScriptTimeLimitMilli = 20 })
 	r.establish(1)
 	return r
 }
@@ -91,15 +89,21 @@ func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 	}
 }
 
+// throttleSwitch is a script monitor that throttles all scripts while it is set.
+type throttleSwitch struct{ atomic.Bool }
+
+func (*throttleSwitch) ScriptStarted() time.Duration   { return 0 }
+func (*throttleSwitch) ScriptEnded(command.ScriptRun)  {}
+func (s *throttleSwitch) Throttled(*command.Call) bool { return s.Load() }
+
 // When a script is aborted, queued and later calls to it are rejected along with the rest of their
 // batches. Other requests proceed.
 func TestThrottledScriptsLeaveTheQueue(t *testing.T) {
 	testkit.SkipIfRace(t)
 	table := dataTable(t)
-	var aborted atomic.Bool
-	r := newWithShortScripts(t, table, func(c *raftfsm.ProposerConfig) {
-		c.Throttled = func(c *command.Call) bool { return c.RunsScript() && aborted.Load() }
-	})
+	var aborted throttleSwitch
+	table.MonitorScripts(&aborted)
+	r := newWithShortScripts(t, table)
 	eval, incr := newRequest(t, table, "eval", endlessScript, "0"), newRequest(t, table, "incr", "n")
 	var retry, other *command.Batch
 	r.called = func() {

@@ -28,7 +28,7 @@ import (
 // Config configures a Server. On the Sentinel port, Submit, Confirm, Data, Roles and the other data
 // dependencies are nil, because none of that port's commands uses them.
 type Config struct {
-	// Table holds the port's commands. Tables must not share specs, but servers may share a table.
+	// Table holds the port's commands. Tables must not share specs.
 	Table *command.Table
 	// Renamed lists the commands that are renamed or disabled.
 	Renamed []config.Rename
@@ -99,8 +99,6 @@ type Config struct {
 	CommandTimeout time.Duration
 	// Timeouts is the clock for CommandTimeout and other log-related timeouts. Nil means real time.
 	Timeouts *clock.Pausable
-	// Throttled, if set, reports whether a read must be delayed. The connection retries such reads.
-	Throttled func(c *command.Call) bool
 	// WriteTimeout is how long a client may leave pending replies unread before it is disconnected.
 	// The default is 60s.
 	WriteTimeout time.Duration

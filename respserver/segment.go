@@ -175,7 +175,7 @@ func (g *segment) run(r *store.Reader) {
 			g.cursor.reader = g.id
 		}
 		switch {
-		case s.kind == stepAnswered, g.rejectThrottled(s):
+		case s.kind == stepAnswered, s.skipThrottled():
 			continue
 		case s.kind == stepExec:
 			s.reply = s.tx.exec.Read(r, g)

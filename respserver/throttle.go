@@ -23,19 +23,17 @@ func (s *step) throttled() bool {
 	return s.rejected && s.reply.IsError() && resp.Error(s.reply.Bytes()) == resp.ErrScriptThrottled
 }
 
-// rejectThrottled reports whether read step s is throttled and, if so, sets its reply. If a script
-// was just aborted and is being rerun because of expired keys, it keeps its original error.
-func (g *segment) rejectThrottled(s *step) bool {
-	if g.srv.cfg.Throttled == nil || s.tx == nil && !s.call.RunsScript() {
+// skipThrottled reports whether read step s must not run now, and rejects it if necessary.
+func (s *step) skipThrottled() bool {
+	if s.tx == nil && !s.call.RunsScript() { // avoids building a request for every read
 		return false
 	}
-	if r := s.request(); !r.Any(g.srv.cfg.Throttled) {
-		return false
-	}
-	if !s.reply.IsError() {
+	r := s.request()
+	skip, reject := r.ThrottleRead(s.reply)
+	if reject {
 		s.reply, s.rejected = errThrottledReply, true
 	}
-	return true
+	return skip
 }
 
 // retryThrottled retries steps[from] until it is no longer throttled. It returns false if the

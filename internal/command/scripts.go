@@ -198,13 +198,15 @@ func (x *scripting) run(sc *ScriptContext, name, text string, loaded bool, c scr
 }
 
 // ScriptMonitor is notified of every script and function that runs, whether replicated or
-// read-only. It cannot influence the result. Its methods are called under the store's lock,
-// possibly concurrently, and must be fast.
+// read-only. It can delay a script, but not influence its result. Its methods are called under the
+// store's lock, possibly concurrently, and must be fast.
 type ScriptMonitor interface {
 	// ScriptStarted returns the current time, which is passed back in ScriptRun.Started.
 	ScriptStarted() time.Duration
 	// ScriptEnded is called once for each call to ScriptStarted, even if the script panics.
 	ScriptEnded(run ScriptRun)
+	// Throttled reports whether c, which runs a script, must wait.
+	Throttled(c *Call) bool
 }
 
 // ScriptRun describes a finished script.
@@ -228,6 +230,23 @@ func (sc *ScriptContext) runMonitored(run scriptRunner, c scriptCall) resp.Value
 		}()
 	}
 	return run(sc, c)
+}
+
+// Throttled reports whether r runs a script that the table's ScriptMonitor is holding back. If so,
+// r and the rest of its batch must be rejected with resp.ErrScriptThrottled, and the client's node
+// retries them. The result is not deterministic, so it must not be used while applying the log.
+func (r *Request) Throttled() bool {
+	return r.Any(func(c *Call) bool {
+		return c.RunsScript() && c.Spec.table.monitor != nil && c.Spec.table.monitor.Throttled(c)
+	})
+}
+
+// ThrottleRead is like Throttled for a read, which is repeated if it finds expired keys. earlier is
+// the reply of the previous attempt, if any. If that attempt aborted the script, its error stands,
+// so the read is skipped but not rejected.
+func (r *Request) ThrottleRead(earlier resp.Value) (skip, reject bool) {
+	skip = r.Throttled()
+	return skip, skip && !earlier.IsError()
 }
 
 // RunsScript reports whether the call runs a script or a function.

@@ -18,7 +18,7 @@ func (n *Node) openRelay(table *command.Table) error {
 	executor := forward.NewExecutor(forward.ExecutorConfig{
 		FSM: n.fsm, Proposer: n.proposer, Timeouts: &n.scripts.Timeouts, Log: n.log,
 		Confirm: n.raft.Confirm, Role: n.roles.Role, ServingTerm: n.roles.ServingTerm,
-		NoMemory: n.memory.Refusal, Throttled: n.scripts.Throttled, Denied: n.deniedInScript,
+		NoMemory: n.memory.Refusal, Denied: n.deniedInScript,
 	})
 	n.relay = forward.NewRelay(forward.RelayConfig{
 		Self:        n.settings.Config().NodeID,

@@ -158,7 +158,6 @@ func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self inf
 		CheckMemory: n.memory.Refusal,
 		Level:       n.fsm.Level,
 		Timeouts:    &n.scripts.Timeouts,
-		Throttled:   n.scripts.Throttled,
 		SizeOf:      raftfsm.SizeOf,
 		Clock:       n.clock,
 		Log:         n.log,

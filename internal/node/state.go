@@ -107,7 +107,6 @@ func (n *Node) newProposer(cfg *config.Config) *raftfsm.Proposer {
 		ClusterID: n.clusterID,
 		Settings:  replicatedSettings(cfg),
 		Timeouts:  &n.scripts.Timeouts,
-		Throttled: n.scripts.Throttled,
 		Alone:     func() bool { return n.roles.Role().Alone },
 		Health:    func() map[string]store.Health { return n.memberSync.HealthAtElection() },
 		Short:     func() (memory, disk bool) { return n.memory.Refusal() != nil, n.roles.Role().DiskLow },

@@ -29,7 +29,6 @@ type ExecutorConfig struct {
 	Role        func() topology.Role
 	ServingTerm func() uint64 // 0 unless this node is the master
 	NoMemory    func() error  // non-nil if writes that add data must be rejected
-	Throttled   func(c *command.Call) bool
 	Denied      func(origin int64, c *command.Call, why acl.Denial, object []byte)
 }
 
@@ -132,9 +131,9 @@ func (e *Executor) read(b *command.Batch) {
 }
 
 func (e *Executor) readOne(ctx context.Context, q *command.Request) (reply resp.Value, err error) {
-	var freeze, throttled bool
+	var freeze, skip, throttled bool
 	err = e.view(ctx, q.DB, func(r *store.Reader) {
-		if throttled = q.Any(e.cfg.Throttled); throttled {
+		if skip, throttled = q.ThrottleRead(reply); skip {
 			return
 		}
 		if q.Exec != nil {
@@ -145,9 +144,7 @@ func (e *Executor) readOne(ctx context.Context, q *command.Request) (reply resp.
 			reply = q.Read(r, e)
 		}
 	})
-	// If reply is an error, keep it: an earlier attempt already ran the script and aborted it, and
-	// the read was retried only because it found expired keys.
-	if throttled && !reply.IsError() {
+	if throttled {
 		return resp.None, resp.ErrScriptThrottled
 	}
 	if err == nil && freeze {

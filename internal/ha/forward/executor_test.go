@@ -19,9 +19,7 @@ import (
 // location of the panic is logged.
 func TestForwardedReadsSurviveAPanic(t *testing.T) {
 	var log bytes.Buffer
-	f := NewExecutor(ExecutorConfig{
-		Log: slog.New(slog.NewTextHandler(&log, nil)), Throttled: func(*command.Call) bool { return false },
-	})
+	f := NewExecutor(ExecutorConfig{Log: slog.New(slog.NewTextHandler(&log, nil))})
 	f.cfg.FSM = raftfsm.New(raftfsm.Config{Store: store.New(16), Lookup: func(string) *command.Spec { return nil }, Clock: clock.System{}, Log: f.cfg.Log})
 	faulty := command.Call{Spec: &command.Spec{Name: "faulty"}, Args: [][]byte{[]byte("FAULTY")}}
 	faulty.Spec.Do.Read = func(_ *store.Reader, args [][]byte) resp.Value { return resp.Bulk(args[len(args)]) }

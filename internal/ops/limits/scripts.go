@@ -121,9 +121,9 @@ func (m *ScriptMonitor) recordAbort(run command.ScriptRun) {
 	m.mu.nextLog, m.mu.suppressed = now+abortLogInterval, 0
 }
 
-// Throttled reports whether c runs a script that must wait because it was aborted recently.
+// Throttled implements command.ScriptMonitor. A script must wait if it was aborted recently.
 func (m *ScriptMonitor) Throttled(c *command.Call) bool {
-	if !c.RunsScript() || clock.Mono() >= time.Duration(m.throttleEnd.Load()) {
+	if clock.Mono() >= time.Duration(m.throttleEnd.Load()) {
 		return false
 	}
 	name := c.ScriptName()
