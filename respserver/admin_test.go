@@ -30,7 +30,10 @@ func (f *fakeMembers) ChangeSecret(_ context.Context, secret string) ([]string, 
 	return nil, f.err
 }
 
-func TestRaftSnapshot(t *testing.T) { start(t).dial(t).want("RAFT SNAPSHOT", "OK") }
+func TestRaftSnapshot(t *testing.T) {
+	t.Parallel()
+	start(t).dial(t).want("RAFT SNAPSHOT", "OK")
+}
 
 type staticUsers struct{ users *acl.Users }
 
@@ -38,6 +41,7 @@ func (c staticUsers) Users() *acl.Users { return c.users }
 
 // P7: A denied RAFT SECRET does not leak the secret in the error, ACL LOG or CLIENT LIST.
 func TestDeniedSecretIsNotLeaked(t *testing.T) {
+	t.Parallel()
 	f := &fakeMembers{}
 	user, err := acl.Default().With("-raft|secret")
 	if err != nil {
@@ -58,6 +62,7 @@ func TestDeniedSecretIsNotLeaked(t *testing.T) {
 // If FAILOVER ABORT cancels a handover while a RAFT command is waiting for it, the command's
 // outcome is known and the connection stays open.
 func TestAbortedHandoverIsNotInDoubt(t *testing.T) {
+	t.Parallel()
 	f := &fakeMembers{err: fmt.Errorf("nothing was changed: %w", context.Canceled)}
 	p := start(t, withAdmin(t, adminapi.Config{Members: f})).dial(t)
 	p.want("RAFT REMOVE n1", "!ERR nothing was changed: context canceled")
@@ -67,6 +72,7 @@ func TestAbortedHandoverIsNotInDoubt(t *testing.T) {
 // P5: An in-doubt membership change gets the same reply as an in-doubt write and closes the
 // connection.
 func TestUnknownChangeIsInDoubt(t *testing.T) {
+	t.Parallel()
 	f := &fakeMembers{err: resp.ErrInDoubt}
 	p := start(t, withAdmin(t, adminapi.Config{Members: f})).dial(t)
 	p.want("RAFT REMOVE n2", "!"+resp.ErrInDoubt.Error())
@@ -89,6 +95,7 @@ func (fakeImporter) Status(context.Context) []adminapi.Pair {
 
 // P1: During an import, clients can read, and writes fail with an explanation.
 func TestWritesAreRejectedDuringImport(t *testing.T) {
+	t.Parallel()
 	var state atomic.Pointer[primacy.State]
 	admin := adminapi.Config{Importer: fakeImporter{}, Peer: fakeImporter{}}
 	p := start(t, withAdmin(t, admin), func(c *respserver.Config) { c.Primacy = state.Load }).dial(t)

@@ -2,12 +2,11 @@ package respserver_test
 
 import (
 	"context"
-	"errors"
 	"net"
-	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -52,21 +51,17 @@ func startCluster(tb testing.TB) (clients, others *testServer, shard *fakeShard)
 		c.Identity.ClusterPort = 7000
 		c.Runtime.DebugCommand = "yes"
 	})
-	return serveCluster(tb, others), others, shard
+	return serveCluster(tb, listenTCP(tb), others), others, shard
 }
 
 // serveCluster adds a Redis Cluster port to a running server.
-func serveCluster(tb testing.TB, others *testServer) *testServer {
+func serveCluster(tb testing.TB, ln net.Listener, others *testServer) *testServer {
 	tb.Helper()
-	ln, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		tb.Fatal(err)
-	}
 	ctx, cancel := context.WithCancel(context.Background())
-	clients := &testServer{Server: others.Server, node: others.node, addr: ln.Addr().String(), cancel: cancel, done: make(chan struct{})}
+	clients := &testServer{Server: others.Server, node: others.node, ln: ln, addr: ln.Addr().String(), cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(clients.done)
-		if err := clients.ServeCluster(ctx, testTransport.listen(ln)); err != nil {
+		if err := clients.ServeCluster(ctx, ln); err != nil {
 			tb.Errorf("ServeCluster: %v", err)
 		}
 	}()
@@ -88,6 +83,7 @@ const (
 // P8: A replica redirects Redis Cluster clients to the master but serves their reads after
 // READONLY. Other clients are never redirected.
 func TestReplicaRedirectsClusterClients(t *testing.T) {
+	t.Parallel()
 	clients, others, shard := startCluster(t)
 	clients.node.setRole(topology.Role{LinkUp: true})
 	runExchanges(t, clients.dial(t), []exchange{
@@ -130,6 +126,7 @@ func TestReplicaRedirectsClusterClients(t *testing.T) {
 
 // P8: A command sent during an election waits for the result and is served if this node wins.
 func TestClusterClientsWaitForTheNextMaster(t *testing.T) {
+	t.Parallel()
 	clients, _, shard := startCluster(t)
 	shard.onCall = func() { clients.node.setRole(topology.Role{Master: true}) }
 	clients.node.setRole(topology.Role{})
@@ -140,6 +137,7 @@ func TestClusterClientsWaitForTheNextMaster(t *testing.T) {
 
 // As in Redis, the keys of a command or of a whole transaction must be in one slot.
 func TestCrossSlotCommandsAreRejected(t *testing.T) {
+	t.Parallel()
 	clients, _, _ := startCluster(t)
 	runExchanges(t, clients.dial(t), []exchange{
 		{"MGET foo bar", crossSlot},
@@ -164,6 +162,7 @@ func TestCrossSlotCommandsAreRejected(t *testing.T) {
 
 // The Redis Cluster port has one database, and INFO and HELLO report cluster mode.
 func TestClusterPortReportsClusterMode(t *testing.T) {
+	t.Parallel()
 	clients, others, _ := startCluster(t)
 	p := clients.dial(t)
 	runExchanges(t, p, []exchange{
@@ -191,6 +190,7 @@ func TestClusterPortReportsClusterMode(t *testing.T) {
 
 // Slot counts include earlier writes and exclude other databases.
 func TestCountAndGetKeysInSlot(t *testing.T) {
+	t.Parallel()
 	clients, others, _ := startCluster(t)
 	other := others.dial(t)
 	runExchanges(t, other, []exchange{{"SELECT 1", "OK"}, {"SET foo 1", "OK"}})
@@ -221,6 +221,7 @@ func TestCountAndGetKeysInSlot(t *testing.T) {
 // P5, P8: When the node steps down, Redis Cluster clients stay connected and are redirected to the
 // next master. Those that sent READONLY are disconnected like regular clients.
 func TestClusterClientsStayConnectedOnStepDown(t *testing.T) {
+	t.Parallel()
 	clients, others, _ := startCluster(t)
 	stays, reads, other := clients.dial(t), clients.dial(t), others.dial(t)
 	stays.want("SET foo 1", "OK")
@@ -254,39 +255,43 @@ func TestClusterClientsStayConnectedOnStepDown(t *testing.T) {
 // A stopping node keeps redirecting clients and disconnects them only after they stop sending
 // commands. Libraries switch to the new master shortly after the first MOVED.
 func TestClusterClientsAreRedirectedBeforeShutdown(t *testing.T) {
-	clients, _, _ := startCluster(t)
-	clients.node.setRole(topology.Role{LinkUp: true})
-	p := clients.dial(t)
-	p.want("GET foo", movedFoo) // ensure that the client is connected before the drain starts
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	gone := make(chan struct{})
-	go func() {
-		clients.DrainClusterClients(ctx)
-		close(gone)
-	}()
-	for open := true; open; { // the first iteration may run before the drain starts
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		clients := serveCluster(t, newMemoryListener(), startInMemory(t, func(c *respserver.Config) { c.Shard = newFakeShard() }))
+		clients.node.setRole(topology.Role{LinkUp: true})
+		p := clients.dial(t)
 		p.want("GET foo", movedFoo)
-		p.want("GET foo", movedFoo)
-		_, err := p.tryRead(2 * time.Second)
-		open = errors.Is(err, os.ErrDeadlineExceeded)
-	}
-	<-gone
-	if ctx.Err() != nil {
-		t.Error("the drain waits for a disconnected client")
-	}
+		synctest.Wait() // the connection is idle when the drain starts
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+		defer cancel()
+		gone := make(chan struct{})
+		go func() {
+			clients.DrainClusterClients(ctx)
+			close(gone)
+		}()
+		for _, pause := range []time.Duration{2 * time.Second, 100 * time.Millisecond} {
+			<-time.After(pause)
+			p.want("GET foo", movedFoo)
+		}
+		p.wantClosed()
+		<-gone
+		if ctx.Err() != nil {
+			t.Error("the drain waits for a disconnected client")
+		}
+	})
 }
 
 // startFullStackCluster is like startFullStack, but adds a Redis Cluster port.
 func startFullStackCluster(t *testing.T) (w *fullStack, clients *testServer) {
 	t.Helper()
 	w = startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Shard = newFakeShard() })
-	return w, serveCluster(t, w.testServer)
+	return w, serveCluster(t, listenTCP(t), w.testServer)
 }
 
 // P2: A script may read undeclared keys, which may be stale on a replica. Replicas therefore
 // redirect scripts unless the client has sent READONLY.
 func TestReplicaRedirectsScripts(t *testing.T) {
+	t.Parallel()
 	w, clients := startFullStackCluster(t)
 	p := clients.dial(t)
 	const script = "EVAL return(redis.call('get','foo')) 0"
@@ -297,6 +302,7 @@ func TestReplicaRedirectsScripts(t *testing.T) {
 
 // Cluster clients send a command without keys to any node, and retry only after a redirection.
 func TestReplicaRedirectsSessionCommands(t *testing.T) {
+	t.Parallel()
 	w, clients := startFullStackCluster(t)
 	p := clients.dial(t)
 	w.stepDown()
@@ -306,6 +312,7 @@ func TestReplicaRedirectsSessionCommands(t *testing.T) {
 // P8: A command that starts blocking just after the node has stepped down is also terminated.
 // Otherwise it could wait forever on a partitioned node.
 func TestClusterClientsDoNotBlockOnFormerMaster(t *testing.T) {
+	t.Parallel()
 	w, clients := startFullStackCluster(t)
 	p := clients.dial(t)
 	w.loop.Hold()

@@ -1,9 +1,13 @@
 package respserver_test
 
 import (
+	"bytes"
 	"context"
+	"io"
+	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -12,49 +16,62 @@ import (
 
 // CONFIG SET stops waiting for the cluster when its client has disconnected.
 func TestConfigSetIsCanceledOnDisconnect(t *testing.T) {
-	const soon = 5 * time.Second // shorter than the command timeout
-	waits, ended := make(chan struct{}), make(chan struct{})
-	r := start(t, func(c *respserver.Config) {
-		c.Settings = stubSettings{c.Settings, func(ctx context.Context) error {
-			close(waits)
-			<-ctx.Done()
-			close(ended)
-			return ctx.Err()
-		}}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const soon = 5 * time.Second // shorter than the command timeout
+		waits, ended := make(chan struct{}), make(chan struct{})
+		r := startInMemory(t, func(c *respserver.Config) {
+			c.Settings = stubSettings{c.Settings, func(ctx context.Context) error {
+				close(waits)
+				<-ctx.Done()
+				close(ended)
+				return ctx.Err()
+			}}
+		})
+		p := r.dial(t)
+		p.send("CONFIG SET timeout 5")
+		<-waits
+		_ = p.conn.Close()
+		select {
+		case <-ended:
+		case <-time.After(soon):
+			t.Error("CONFIG SET was not canceled")
+		}
 	})
-	p := r.dial(t)
-	p.send("CONFIG SET timeout 5")
-	<-waits
-	_ = p.conn.Close()
-	select {
-	case <-ended:
-	case <-time.After(soon):
-		t.Error("CONFIG SET was not canceled")
-	}
 }
+
+// halfClosedConn is a connection whose client has sent input and then closed its write side.
+type halfClosedConn struct {
+	net.Conn
+	input io.Reader
+}
+
+func (c *halfClosedConn) Read(p []byte) (int, error) { return c.input.Read(p) }
 
 // A client that has only closed its write side still gets the reply.
 func TestConfigSetAnswersHalfClosedClients(t *testing.T) {
-	r := start(t, func(c *respserver.Config) {
-		c.Settings = stubSettings{c.Settings, func(ctx context.Context) error {
-			select {
-			case <-ctx.Done():
-				return ctx.Err()
-			case <-time.After(100 * time.Millisecond): // simulate a slow commit
-				return nil
-			}
-		}}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := newMemoryListener()
+		request := encode("CONFIG SET timeout 5")
+		halfClosed := func(c net.Conn) net.Conn { return &halfClosedConn{c, bytes.NewReader(request)} }
+		startOn(t, wrappingListener{l, halfClosed}, func(c *respserver.Config) {
+			c.Settings = stubSettings{c.Settings, func(ctx context.Context) error {
+				select {
+				case <-ctx.Done():
+					return ctx.Err()
+				case <-time.After(100 * time.Millisecond): // simulate a slow commit
+					return nil
+				}
+			}}
+		})
+		l.dial(t, "127.0.0.1:1").wantAll("OK")
 	})
-	p := r.dial(t)
-	p.send("CONFIG SET timeout 5")
-	if err := p.conn.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
-		t.Fatal(err)
-	}
-	p.wantAll("OK")
 }
 
 // P7: CONFIG GET limits the number and length of its patterns so that matching stays fast.
 func TestConfigGetLimitsPatterns(t *testing.T) {
+	t.Parallel()
 	p := start(t).dial(t)
 	rejection := "!" + string(resp.ErrConfigPatterns)
 	p.want("CONFIG GET"+strings.Repeat(" x", 1024), "[]")

@@ -25,6 +25,7 @@ const noAuth = "!NOAUTH Authentication required."
 // Until the client authenticates, only authentication commands are served. RESET logs the client
 // out.
 func TestCommandsRequireAuth(t *testing.T) {
+	t.Parallel()
 	p := start(t, withPassword).dial(t)
 	runExchanges(t, p, []exchange{
 		{"PING", noAuth},
@@ -48,6 +49,7 @@ func TestCommandsRequireAuth(t *testing.T) {
 
 // HELLO authenticates, sets the name and switches the protocol atomically.
 func TestHelloIsAllOrNothing(t *testing.T) {
+	t.Parallel()
 	p := start(t, withPassword).dial(t)
 	const refused = "!NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> " +
 		"option can be used to authenticate the client and select the RESP protocol version at the same time"
@@ -69,6 +71,7 @@ func TestHelloIsAllOrNothing(t *testing.T) {
 
 // Replies that precede HELLO in a pipeline use the old protocol.
 func TestHelloAffectsOnlyLaterReplies(t *testing.T) {
+	t.Parallel()
 	p := start(t).dial(t)
 	p.send("GET none", "SET a 1", "CONFIG GET timeout", "HELLO 3", "CONFIG GET timeout")
 	p.wantAll("null", "OK", "[timeout 0]", "{server redis version 7.2.4 proto :3 id :1 mode standalone role master modules []}", "{timeout 0}")
@@ -76,6 +79,7 @@ func TestHelloAffectsOnlyLaterReplies(t *testing.T) {
 
 // Setting a password does not log out connected clients.
 func TestReconfigureKeepsAuthenticatedClients(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	old := r.dial(t)
 	old.want("PING", "PONG")
@@ -89,6 +93,7 @@ func TestReconfigureKeepsAuthenticatedClients(t *testing.T) {
 // Before AUTH, a command is limited to 10 arguments of 16 KiB each. The normal limits apply right
 // after AUTH, even within the same packet.
 func TestUnauthenticatedRequestsAreSmall(t *testing.T) {
+	t.Parallel()
 	r := start(t, withPassword)
 	p := r.dial(t)
 	p.send("GET " + strings.Repeat("a ", 10))
@@ -107,6 +112,7 @@ func TestUnauthenticatedRequestsAreSmall(t *testing.T) {
 
 // Commands after QUIT are not executed.
 func TestQuitEndsThePipeline(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.send("SET a 1", "QUIT", "SET a 2")
@@ -117,6 +123,7 @@ func TestQuitEndsThePipeline(t *testing.T) {
 
 // RESET restores all connection settings to their defaults.
 func TestResetRestoresDefaults(t *testing.T) {
+	t.Parallel()
 	p := start(t).dial(t)
 	runExchanges(t, p, []exchange{
 		{"SET k zero", "OK"},
@@ -136,6 +143,7 @@ func TestResetRestoresDefaults(t *testing.T) {
 
 // CLIENT REPLY suppresses only the replies that it is supposed to.
 func TestClientReply(t *testing.T) {
+	t.Parallel()
 	p := start(t).dial(t)
 	p.send("CLIENT REPLY SKIP", "SET a 1", "GET a", "CLIENT REPLY OFF", "GET a", "INCR a", "NOSUCH", "CLIENT REPLY SKIP", "GET a",
 		"CLIENT REPLY ON", "GET a", "CLIENT REPLY what")
@@ -144,6 +152,7 @@ func TestClientReply(t *testing.T) {
 
 // CLIENT LIST reports the same fields as Redis does.
 func TestClientListDescribesConnections(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p, q := r.dial(t), r.dial(t)
 	q.want("SELECT 2", "OK")
@@ -178,6 +187,7 @@ func TestClientListDescribesConnections(t *testing.T) {
 
 // CLIENT KILL closes the clients that match every filter. It spares the caller by default.
 func TestClientKillFilters(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct{ filter, reply string }{
 		{"ID 2", ":1"},
 		{"TYPE normal", ":2"},
@@ -190,6 +200,7 @@ func TestClientKillFilters(t *testing.T) {
 		{"MAXAGE 0", "!ERR maxage is not an integer or out of range"},
 	} {
 		t.Run(test.filter, func(t *testing.T) {
+			t.Parallel()
 			r := start(t)
 			p := r.dial(t)
 			p.want("PING", "PONG")
@@ -211,6 +222,7 @@ func TestClientKillFilters(t *testing.T) {
 
 // The old form of CLIENT KILL takes an address. A client that kills itself still gets the reply.
 func TestClientKillByAddress(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p, q := r.dial(t), r.dial(t)
 	q.want("PING", "PONG")

@@ -11,6 +11,7 @@ import (
 // CLIENT PAUSE WRITE blocks the same commands as in redis-server: writes, including queued ones,
 // and PUBLISH. Other commands are still served.
 func TestWritePauseMatchesRedis(t *testing.T) {
+	t.Parallel()
 	redis, w := testkit.StartRedis(t), startFullStack(t)
 	lines := []string{
 		"PING", "GET a", "SET a 1", "GETEX a", "DEL a", "PUBLISH c x", "MULTI\nGET a\nEXEC", "MULTI\nSET a 1\nDISCARD", "CLIENT ID", "EXPIRE a 1", "CONFIG GET port",
@@ -50,6 +51,7 @@ func TestWritePauseMatchesRedis(t *testing.T) {
 
 // As in redis-server, CLIENT PAUSE WRITE blocks a script or function unless it declares no-writes.
 func TestWritePauseSparesReadOnlyScripts(t *testing.T) {
+	t.Parallel()
 	const reads, writes = "#!lua flags=no-writes\nreturn 1", "#!lua\nreturn 1"
 	const library = `#!lua name=l
 		redis.register_function{function_name='reads', callback=function() return 1 end, flags={'no-writes'}}

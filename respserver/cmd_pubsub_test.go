@@ -14,6 +14,7 @@ import (
 // PUBLISH returns the number of receiving subscriptions, including in pipelines and transactions.
 // Messages are delivered in command order.
 func TestPublishReturnsReceiverCount(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	sub, p := w.dial(t), w.dial(t)
 	p.want("PUBLISH a 0", ":0")
@@ -36,6 +37,7 @@ func TestPublishReturnsReceiverCount(t *testing.T) {
 // A RESP3 subscriber receives a message before the reply to any later command, so PING can confirm
 // that all messages have arrived.
 func TestMessagesComeBeforeLaterReplies(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	sub, p := w.dial(t), w.dial(t)
 	sub.do("HELLO 3")
@@ -49,6 +51,7 @@ func TestMessagesComeBeforeLaterReplies(t *testing.T) {
 
 // A RESP3 client receives messages while it is blocked in WAIT.
 func TestMessagesAreDeliveredDuringWait(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	sub, p := w.dial(t), w.dial(t)
 	sub.do("HELLO 3")
@@ -65,6 +68,7 @@ func TestMessagesAreDeliveredDuringWait(t *testing.T) {
 // A loading node is still applying old messages, so it rejects subscribers. It also closes the
 // connection, because many libraries resubscribe only after reconnecting.
 func TestSubscribeIsRejectedWhileLoading(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p := w.dial(t)
 	w.role.Store(&topology.Role{Loading: true})
@@ -76,6 +80,7 @@ func TestSubscribeIsRejectedWhileLoading(t *testing.T) {
 // P7: Channel names can be as sensitive as key names, so users see only the channels that they may
 // subscribe to.
 func TestPubSubChannelsRespectsACL(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	sub, p := w.dial(t), w.dial(t)
 	sub.send("SUBSCRIBE news token:1")
@@ -103,6 +108,7 @@ func (s *hookedMessages) Settle(ctx context.Context) error {
 // P7: A client receives no messages from a channel if its permission is revoked while SUBSCRIBE is
 // running.
 func TestPermissionRevokedDuringSubscribe(t *testing.T) {
+	t.Parallel()
 	var messages hookedMessages
 	w := startFullStack(t, func(cfg *respserver.Config, _ *raftfsm.ProposerConfig) {
 		messages.Messages = cfg.Messages

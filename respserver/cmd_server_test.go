@@ -27,6 +27,7 @@ func (n *fakeNode) twoReplicas(acked uint64) {
 
 // ROLE, INFO and HELLO report the master role only after confirming leadership.
 func TestMasterIsConfirmed(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.node.twoReplicas(5)
 	r.node.index.Store(7)
@@ -68,6 +69,7 @@ func TestMasterIsConfirmed(t *testing.T) {
 }
 
 func TestInfoSections(t *testing.T) {
+	t.Parallel()
 	p := start(t).dial(t)
 	p.want("SET a 1", "OK")
 	titles := func(text string) (list []string) {
@@ -112,6 +114,7 @@ func TestInfoSections(t *testing.T) {
 
 // WAIT counts the replicas that have all of the connection's writes.
 func TestWait(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.node.twoReplicas(0)
 	p := r.dial(t)
@@ -145,6 +148,7 @@ func TestWait(t *testing.T) {
 
 // Earlier replies are flushed before a command blocks.
 func TestRepliesAreFlushedBeforeWaitBlocks(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.node.twoReplicas(0)
 	p := r.dial(t)
@@ -156,6 +160,7 @@ func TestRepliesAreFlushedBeforeWaitBlocks(t *testing.T) {
 
 // A blocked client is woken by CLIENT UNBLOCK and when the master steps down.
 func TestBlockedConnectionsCanBeWoken(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.node.twoReplicas(0)
 	p, other := r.dial(t), r.dial(t)
@@ -184,6 +189,7 @@ func TestBlockedConnectionsCanBeWoken(t *testing.T) {
 // A client that disconnects while blocked is cleaned up. Commands that a blocked client sends are
 // executed once it is unblocked.
 func TestBlockedClientDisconnect(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.node.twoReplicas(0)
 	gone, p := r.dial(t), r.dial(t)
@@ -211,6 +217,7 @@ func TestBlockedClientDisconnect(t *testing.T) {
 
 // SHUTDOWN passes its options to the node and sends no reply on success.
 func TestShutdown(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	runExchanges(t, p, []exchange{
@@ -232,6 +239,7 @@ func TestShutdown(t *testing.T) {
 
 // CONFIG reads the node's settings and changes them atomically.
 func TestConfig(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	runExchanges(t, p, []exchange{
@@ -260,6 +268,7 @@ func TestConfig(t *testing.T) {
 
 // SAVE waits for the snapshot and reports its failure. BGSAVE does not wait.
 func TestSaves(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.want("SAVE", "OK")
@@ -281,6 +290,7 @@ func TestSaves(t *testing.T) {
 // TIME returns cluster time. DEBUG is rejected unless enabled. Redis Cluster commands are rejected
 // on the regular port.
 func TestSmallServerCommands(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.node.clock.SetWall(1_234_567)
 	p := r.dial(t)
@@ -306,6 +316,7 @@ func TestSmallServerCommands(t *testing.T) {
 }
 
 func TestCommandDescribesTheTable(t *testing.T) {
+	t.Parallel()
 	p := start(t).dial(t)
 	names := slices.DeleteFunc(strings.Fields(strings.Trim(p.do("COMMAND LIST"), "[]")), func(n string) bool { return strings.Contains(n, "|") })
 	p.want("COMMAND COUNT", ":"+strconv.Itoa(len(names)))
@@ -319,6 +330,7 @@ func TestCommandDescribesTheTable(t *testing.T) {
 
 // The instantaneous_* fields reflect recent activity.
 func TestInstantaneousRates(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	eventually(t, "INFO shows commands per second", func() bool {

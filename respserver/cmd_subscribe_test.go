@@ -33,7 +33,7 @@ func startSentinelPort(t *testing.T, changes ...func(*respserver.Config)) (*test
 	for _, change := range changes {
 		change(&cfg)
 	}
-	return serve(t, n, cfg), hub
+	return serve(t, listenTCP(t), n, cfg), hub
 }
 
 type sentinelInfo struct{}
@@ -45,6 +45,7 @@ func (sentinelInfo) Info() infoapi.Info {
 // A subscribed RESP2 client receives messages as arrays and may send only commands whose replies
 // cannot be mistaken for messages.
 func TestSubscribeInRESP2(t *testing.T) {
+	t.Parallel()
 	r, hub := startSentinelPort(t)
 	p := r.dial(t)
 	p.send("SUBSCRIBE a b a", "PSUBSCRIBE [-+]sdown")
@@ -76,6 +77,7 @@ func TestSubscribeInRESP2(t *testing.T) {
 
 // A RESP3 client receives push messages between other replies.
 func TestSubscribeInRESP3(t *testing.T) {
+	t.Parallel()
 	r, hub := startSentinelPort(t)
 	p := r.dial(t)
 	p.want("HELLO 3", "{server redis version 7.2.4 proto :3 id :1 mode sentinel modules []}")
@@ -92,6 +94,7 @@ func TestSubscribeInRESP3(t *testing.T) {
 
 // Messages arrive in order and without loss, and none follows the UNSUBSCRIBE confirmation.
 func TestMessagesKeepTheirOrder(t *testing.T) {
+	t.Parallel()
 	r, hub := startSentinelPort(t)
 	p := r.dial(t)
 	p.want("SUBSCRIBE a", "[subscribe a :1]")
@@ -123,6 +126,7 @@ func TestMessagesKeepTheirOrder(t *testing.T) {
 
 // A subscriber that does not read its messages is disconnected without affecting other subscribers.
 func TestSlowSubscriberIsClosed(t *testing.T) {
+	t.Parallel()
 	r, hub := startSentinelPort(t, func(c *respserver.Config) { c.Runtime.PubSubOutput.Hard = 1 << 20 })
 	hub.SetLimits(pubsub.Limits{Bytes: 1 << 20})
 	slow, quick := r.dial(t), r.dial(t)
@@ -143,6 +147,7 @@ func TestSlowSubscriberIsClosed(t *testing.T) {
 // P7: A subscriber whose pattern is too expensive to match is disconnected, and the reason is
 // logged. Other subscribers still get the message.
 func TestExpensiveSubscriberIsClosed(t *testing.T) {
+	t.Parallel()
 	var log strings.Builder // written by Publish, on this goroutine
 	r, hub := startSentinelPort(t, func(c *respserver.Config) {
 		c.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -161,6 +166,7 @@ func TestExpensiveSubscriberIsClosed(t *testing.T) {
 }
 
 func TestCloseClientsClosesSubscribers(t *testing.T) {
+	t.Parallel()
 	r, hub := startSentinelPort(t)
 	p := r.dial(t)
 	p.want("SUBSCRIBE a", "[subscribe a :1]")
@@ -172,6 +178,7 @@ func TestCloseClientsClosesSubscribers(t *testing.T) {
 // The Sentinel port serves only Sentinel commands and the commands that client libraries send when
 // they connect.
 func TestSentinelPort(t *testing.T) {
+	t.Parallel()
 	r, _ := startSentinelPort(t, withPassword)
 	p := r.dial(t)
 	runExchanges(t, p, []exchange{
@@ -208,6 +215,7 @@ func TestSentinelPort(t *testing.T) {
 
 // Without a hub, a data port supports everything except SUBSCRIBE.
 func TestServerWithoutHub(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *respserver.Config) {
 		c.Hub = nil
 		var err error

@@ -16,6 +16,7 @@ import (
 
 // Before AUTH, the errors for oversized requests of any size match those of redis-server.
 func TestSizeLimitsBeforeAuthMatchRedis(t *testing.T) {
+	t.Parallel()
 	redis := testkit.StartRedis(t)
 	dialPeer(t, redis.Addr()).want("CONFIG SET requirepass secret", "OK")
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
@@ -38,6 +39,7 @@ func TestSizeLimitsBeforeAuthMatchRedis(t *testing.T) {
 // INFO commandstats counts executed, failed and rejected calls as redis-server does, even for
 // commands whose every call was rejected.
 func TestCommandStatsMatchRedis(t *testing.T) {
+	t.Parallel()
 	redis, w := testkit.StartRedis(t), startFullStack(t)
 	stats := func(addr string) (lines []string) {
 		p := dialPeer(t, addr)
@@ -88,6 +90,7 @@ func clientMemory(p *peer) string {
 // Like redis-server, CLIENT LIST reports the memory of partial commands, transactions and unread
 // replies.
 func TestClientMemoryMatchesRedis(t *testing.T) {
+	t.Parallel()
 	redis, w := testkit.StartRedis(t), startFullStack(t)
 	play := func(addr string) *peer {
 		p := dialPeer(t, addr)
@@ -127,6 +130,7 @@ func TestClientMemoryMatchesRedis(t *testing.T) {
 // As in redis-server, a reply that exceeds the hard limit is not sent, and the connection is
 // closed.
 func TestHardOutputLimitMatchesRedis(t *testing.T) {
+	t.Parallel()
 	redis := testkit.StartRedis(t, "--client-output-buffer-limit", "normal 100000 0 0")
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Runtime.NormalOutput.Hard = 100_000 })
 	ends := func(addr string) (seen []string) {
@@ -150,6 +154,7 @@ func TestHardOutputLimitMatchesRedis(t *testing.T) {
 // As in redis-server, if a watched key does not exist, EXEC is aborted only if the key is created
 // in the meantime.
 func TestWatchOfMissingKeyMatchesRedis(t *testing.T) {
+	t.Parallel()
 	redis, w := testkit.StartRedis(t), startFullStack(t)
 	for _, reads := range []bool{false, true} {
 		for _, since := range []string{
@@ -180,6 +185,7 @@ func TestWatchOfMissingKeyMatchesRedis(t *testing.T) {
 // As in redis-server, each error of a script's commands is counted once, whether the script catches
 // it, returns it or fails with it.
 func TestScriptErrorStatsMatchRedis(t *testing.T) {
+	t.Parallel()
 	redis, w := testkit.StartRedis(t), startFullStack(t)
 	for _, body := range []string{
 		"redis.pcall('incr','list') redis.pcall('incr','list') return 1",

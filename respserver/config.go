@@ -102,6 +102,9 @@ type Config struct {
 	// WriteTimeout is how long a client may leave pending replies unread before it is disconnected.
 	// The default is 60s.
 	WriteTimeout time.Duration
+	// LingerTimeout is how long a drained connection keeps discarding input, so that the client
+	// sees EOF rather than a reset. The default is 1s.
+	LingerTimeout time.Duration
 	// PendingBudget limits the total memory of replies queued for slow readers. Once it is
 	// exceeded, their connections stall. The memory held by stalled connections has a separate
 	// limit of the same size; see evictStalled. The default is 512 MiB.
@@ -167,6 +170,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.CommandTimeout = cmp.Or(c.CommandTimeout, defaultCommandTimeout)
 	c.WriteTimeout = cmp.Or(c.WriteTimeout, defaultWriteTimeout)
+	c.LingerTimeout = cmp.Or(c.LingerTimeout, closeTimeout)
 	c.PendingBudget = cmp.Or(c.PendingBudget, defaultPendingBudget)
 	c.RequestBudget = cmp.Or(c.RequestBudget, defaultRequestBudget)
 	return c

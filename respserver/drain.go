@@ -104,7 +104,7 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes,
 			c.lc.closeAfterReply()
 		case !known || pipelines != before.pipelines || c.lc.is(stateBusy) || c.info.inTransaction() || c.out.Busy():
 			next[c] = idleTime{pipelines, at}
-		case at-before.since < quiet || c.sock.Readable():
+		case at-quiet < before.since || c.sock.Readable():
 			next[c] = before
 		default:
 			c.lc.closeGracefully()
@@ -152,7 +152,7 @@ func (s *Server) holdIfDraining(sock *clientconn.Socket) bool {
 	return s.mu.hold
 }
 
-// linger discards input after CloseWrite until the client disconnects, closeTimeout expires or the
+// linger discards input after CloseWrite until the client disconnects, LingerTimeout expires or the
 // server stops. Closing a socket with unread data resets the connection, which could make the
 // client lose the last reply.
 func (s *Server) linger(sock *clientconn.Socket) {
@@ -160,6 +160,6 @@ func (s *Server) linger(sock *clientconn.Socket) {
 	serveCtx := s.mu.serveCtx
 	s.mu.Unlock()
 	defer context.AfterFunc(serveCtx, sock.Close)()
-	defer time.AfterFunc(closeTimeout, sock.Close).Stop()
+	defer time.AfterFunc(s.cfg.LingerTimeout, sock.Close).Stop()
 	sock.Discard() // returns once the socket is closed
 }

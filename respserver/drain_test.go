@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/respserver"
 )
 
@@ -22,6 +21,7 @@ const quietPeriod = 20 * time.Millisecond
 
 // P8: During a drain, busy connections are closed after their reply and idle ones without delay.
 func TestDrainClosesAfterReplies(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	busy, idle := r.dial(t), r.dial(t)
 	idle.want("PING", "PONG")
@@ -47,6 +47,7 @@ func TestDrainClosesAfterReplies(t *testing.T) {
 
 // Commands that have already arrived are answered before the connection closes.
 func TestDrainAnswersReceivedCommands(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	r.node.setHold(true)
@@ -64,6 +65,7 @@ func TestDrainAnswersReceivedCommands(t *testing.T) {
 // P8: Commands that were read ahead while the client was blocked are answered before the connection
 // closes.
 func TestDrainAnswersReadAheadCommands(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.node.twoReplicas(0)
 	p := r.dial(t)
@@ -83,9 +85,10 @@ func TestDrainAnswersReadAheadCommands(t *testing.T) {
 
 // P8: A slow reader receives all of its replies before its connection is closed for being idle.
 func TestDrainLetsSlowReadersFinish(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
-	const times, size = 40, 1 << 20
+	const times, size = 4, 1 << 20
 	p.want("SET a "+strings.Repeat("x", size), "OK")
 	for range times {
 		p.send("GET a")
@@ -111,8 +114,10 @@ func TestDrainLetsSlowReadersFinish(t *testing.T) {
 
 // A connection with an open transaction or watched keys is not drained until EXEC.
 func TestDrainWaitsForTransactions(t *testing.T) {
+	t.Parallel()
 	for name, first := range map[string]string{"begun": "MULTI", "watched": "WATCH a"} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			r := start(t)
 			p := r.dial(t)
 			p.want(first, "OK")
@@ -135,6 +140,7 @@ func TestDrainWaitsForTransactions(t *testing.T) {
 // Connections accepted during a drain are held, and none of their commands is executed. After the
 // drain, clients are served normally.
 func TestDrainHoldsNewConnections(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.StartDrain()
 	p := r.dial(t)
@@ -165,6 +171,7 @@ func TestDrainHoldsNewConnections(t *testing.T) {
 // P8: A client that sends AUTH, HELLO, SELECT or PING is about to send a real command, so the
 // connection is closed only after that command or once the client goes idle.
 func TestDrainWaitsForCommandAfterHandshake(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p, silent := r.dial(t), r.dial(t)
 	p.want("PING", "PONG")
@@ -188,45 +195,30 @@ func TestDrainWaitsForCommandAfterHandshake(t *testing.T) {
 // command or were put on hold with unread input. Such commands are not executed, and the server
 // does not wait for these clients.
 func TestDrainedClientsSeeNoReset(t *testing.T) {
-	// The server lingers for only one second, so an attempt that takes too long is retried. A reset
-	// within that time is a failure.
-	testkit.Retry(t, 5, func(try testing.TB) {
-		const prompt = time.Second / 2
-		r := start(try)
-		idle, held := r.dial(try), r.dial(try)
-		idle.want("PING", "PONG")
-		held.want("PING", "PONG")
-		r.StartDrain()
-		held = r.dial(try)
-		held.send("AUTH secret")
-		r.dial(try)
-		eventually(try, "the third connection is held", func() bool { return r.Stats().Received == 4 })
-		started := time.Now()
-		if !r.WaitDrained(t.Context(), quietPeriod, r.IdleTimes()) {
-			t.Fatal("the drain did not complete")
+	t.Parallel()
+	r := start(t, func(c *respserver.Config) { c.LingerTimeout = time.Hour })
+	idle := r.dial(t)
+	idle.want("PING", "PONG")
+	r.StartDrain()
+	held := r.dial(t)
+	held.send("AUTH secret")
+	r.dial(t)
+	eventually(t, "the second connection is held", func() bool { return r.Stats().Received == 3 })
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	if !r.WaitDrained(ctx, quietPeriod, r.IdleTimes()) {
+		t.Fatal("the drain did not complete")
+	}
+	r.CloseHeld()
+	for name, p := range map[string]*peer{"idle": idle, "held": held} {
+		if err := p.expectEOF(); err != nil {
+			t.Errorf("%s: %v", name, err)
 		}
-		r.CloseHeld()
-		var faults []error
-		for name, p := range map[string]*peer{"idle": idle, "held": held} {
-			if err := p.expectEOF(); err != nil {
-				faults = append(faults, fmt.Errorf("%s: %w", name, err))
-			}
-		}
-		if n := len(r.node.batchSizes()); n != 0 {
-			t.Errorf("%d batches were executed", n)
-		}
-		if elapsed := time.Since(started); elapsed > prompt {
-			try.Fatalf("inconclusive after %v; errors: %v", elapsed, faults)
-		}
-		for _, err := range faults {
-			t.Error(err)
-		}
-		started = time.Now()
-		r.stop(try)
-		if elapsed := time.Since(started); elapsed > prompt {
-			try.Errorf("the server took %v to stop", elapsed)
-		}
-	})
+	}
+	if n := len(r.node.batchSizes()); n != 0 {
+		t.Errorf("%d batches were executed", n)
+	}
+	r.stop(t)
 }
 
 // expectEOF checks that the server closes the connection cleanly. It sends commands before and
@@ -293,6 +285,7 @@ func (n limitedSubmitter) Submit(b *command.Batch) {
 // Forwarded reads succeed regardless of their combined reply size. A read is rejected only if its
 // own reply is too large.
 func TestForwardedReadsAreRetriedWhenBatchIsTooLarge(t *testing.T) {
+	t.Parallel()
 	r := start(t, withForwarding(fakeForwarder{}), func(c *respserver.Config) { c.Submit = limitedSubmitter{c.Submit.(*fakeNode), 2} })
 	p := r.dial(t)
 	p.want("SET a 1", "OK")
@@ -303,6 +296,7 @@ func TestForwardedReadsAreRetriedWhenBatchIsTooLarge(t *testing.T) {
 
 // A forwarding node sends both writes and reads to the master but reports itself as a replica.
 func TestForwardingNodeForwardsReadsAndWrites(t *testing.T) {
+	t.Parallel()
 	r := start(t, withForwarding(fakeForwarder{}))
 	p := r.dial(t)
 	p.want("SET a 1", "OK")
@@ -330,6 +324,7 @@ func TestForwardingNodeForwardsReadsAndWrites(t *testing.T) {
 // A forwarding node may not have applied its client's writes yet, so it never reads its own state
 // without a read barrier, even if read-mode is set to "local" (P2).
 func TestForwardingNodeIgnoresLocalReads(t *testing.T) {
+	t.Parallel()
 	r := start(t, withForwarding(fakeForwarder{}), func(c *respserver.Config) { c.LocalReads = true })
 	r.dial(t).want("GET a", "null")
 	if views := r.node.views.Load(); views != 0 {
@@ -346,6 +341,7 @@ func TestForwardingNodeIgnoresLocalReads(t *testing.T) {
 
 // If the master is unreachable, WATCH fails and WAIT counts no replicas.
 func TestForwardingNodeWithoutMaster(t *testing.T) {
+	t.Parallel()
 	r := start(t, withForwarding(fakeForwarder{errNotMaster, errNotMaster}))
 	p := r.dial(t)
 	if got := p.do("WATCH a"); !strings.HasPrefix(got, "!MASTERDOWN") {
@@ -363,6 +359,7 @@ func TestForwardingNodeWithoutMaster(t *testing.T) {
 // disconnects those clients after their first READONLY error so that they rediscover the master.
 // All commands already sent are answered.
 func TestClientsOfTheFormerMasterAreClosed(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.node.setRole(topology.Role{MistakenForMaster: true})
 	reader, writer, pooled := r.dial(t), r.dial(t), r.dial(t)

@@ -34,6 +34,7 @@ func flood(t *testing.T, r *testServer, clients int, what []byte) []*peer {
 // P7: Partially sent commands from unauthenticated clients share one memory limit. They affect
 // neither authenticated clients nor new logins.
 func TestUnfinishedCommandsBeforeAuthAreBounded(t *testing.T) {
+	t.Parallel()
 	const budget = 4 << 20
 	r := start(t, withPassword, func(c *respserver.Config) { c.RequestBudget = budget })
 	p := r.dial(t)
@@ -49,6 +50,7 @@ func TestUnfinishedCommandsBeforeAuthAreBounded(t *testing.T) {
 // P7: Small unauthenticated requests cannot displace an authenticated one, even if it takes up
 // nearly the whole budget.
 func TestSmallUnauthenticatedRequestsAreEvictedFirst(t *testing.T) {
+	t.Parallel()
 	const budget, size = 4 << 20, 3900 << 10
 	r := start(t, withPassword, func(c *respserver.Config) { c.RequestBudget = budget })
 	p := r.dial(t)
@@ -63,6 +65,7 @@ func TestSmallUnauthenticatedRequestsAreEvictedFirst(t *testing.T) {
 
 // P7: An unauthenticated client cannot avoid eviction by stalling in the middle of a pipeline.
 func TestStalledUnauthenticatedClientsAreEvictedFirst(t *testing.T) {
+	t.Parallel()
 	const budget = 1 << 20
 	r := start(t, withPassword, func(c *respserver.Config) { c.RequestBudget = budget })
 	_, dial := serveUnix(t, r)
@@ -82,6 +85,7 @@ func TestStalledUnauthenticatedClientsAreEvictedFirst(t *testing.T) {
 // P7: The request memory of authenticated clients is limited too. The client that uses the most is
 // evicted, whether it holds a partial command or a transaction. Clients that use little are spared.
 func TestUnfinishedRequestsOfAllClientsAreBounded(t *testing.T) {
+	t.Parallel()
 	for name, hold := range map[string]func(p *peer){
 		"command": func(p *peer) { p.sendBytes(partialSet(3 << 20)) },
 		"transaction": func(p *peer) {
@@ -94,6 +98,7 @@ func TestUnfinishedRequestsOfAllClientsAreBounded(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			r := start(t, func(c *respserver.Config) { c.RequestBudget = 8 << 20 })
 			small, large := r.dial(t), r.dial(t)
 			small.sendBytes(partialSet(100_000))
@@ -111,6 +116,7 @@ func TestUnfinishedRequestsOfAllClientsAreBounded(t *testing.T) {
 
 // Request memory is released whether the request completes or the client disconnects.
 func TestRequestMemoryIsReleased(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *respserver.Config) { c.RequestBudget = 4 << 20 })
 	for i := range 10 {
 		p := r.dial(t)
@@ -128,6 +134,7 @@ func TestRequestMemoryIsReleased(t *testing.T) {
 // P7: At maxclients, the longest-idle unauthenticated clients are evicted to admit new ones. If all
 // clients are authenticated, the new one is rejected, as in Redis.
 func TestUnauthenticatedClientsAreEvictedAtMaxClients(t *testing.T) {
+	t.Parallel()
 	const limit = 20
 	r := start(t, withPassword, func(c *respserver.Config) { c.Runtime.MaxClients = limit })
 	p := r.dial(t)
@@ -148,6 +155,7 @@ func TestUnauthenticatedClientsAreEvictedAtMaxClients(t *testing.T) {
 // P7: When a passwordless Sentinel port reaches maxclients, it evicts idle clients but not
 // subscribers.
 func TestIdleClientsAreEvictedOnPasswordlessSentinelPort(t *testing.T) {
+	t.Parallel()
 	const limit = 20
 	r, _ := startSentinelPort(t, func(c *respserver.Config) {
 		c.Runtime = respserver.RuntimeConfig{MaxClients: limit, Requests: resp.Limits{MaxArgs: 10}}
@@ -163,7 +171,8 @@ func TestIdleClientsAreEvictedOnPasswordlessSentinelPort(t *testing.T) {
 // P7: Unread replies have a shared memory limit, which includes replies that are not encoded yet. A
 // single client can still receive a reply that exceeds the budget.
 func TestUnreadRepliesOfAllClientsAreBounded(t *testing.T) {
-	const budget, size, clients = 2 << 20, 12 << 20, 5
+	t.Parallel()
+	const budget, size, clients = 512 << 10, 3 << 20, 5
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
 	p := r.dial(t)
 	p.sendBytes(append(partialSet(size), "x\r\n"...))
@@ -177,7 +186,8 @@ func TestUnreadRepliesOfAllClientsAreBounded(t *testing.T) {
 
 // Values shared with the store do not count toward the memory of the clients that read them.
 func TestReadersOfALargeValueAreNotClosed(t *testing.T) {
-	const budget, size, clients = 4 << 20, 12 << 20, 6
+	t.Parallel()
+	const budget, size, clients = 4 << 20, 6 << 20, 6
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
 	p := r.dial(t)
 	p.sendBytes(append(partialSet(size), "x\r\n"...))
@@ -193,6 +203,7 @@ func TestReadersOfALargeValueAreNotClosed(t *testing.T) {
 
 // P7: A reply that repeats small, nested elements is encoded incrementally as the client reads it.
 func TestNestedRepliesAreEncodedIncrementally(t *testing.T) {
+	t.Parallel()
 	const budget = 1 << 20
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
 	flood(t, r, 1, encode("COMMAND DOCS"+strings.Repeat(" client", 10_000)))

@@ -15,6 +15,7 @@ const execAbort = "!EXECABORT Transaction discarded because of previous errors."
 
 // A transaction that contains a write is submitted as a single request, including its reads.
 func TestExecWithWritesIsOneEntry(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.send("MULTI", "SET a 1", "GET a", "KEYS *", "INCR a", "EXEC", "GET a")
@@ -26,6 +27,7 @@ func TestExecWithWritesIsOneEntry(t *testing.T) {
 
 // Transactions in the same pipeline are submitted together.
 func TestPipelinedTransactionsShareABatch(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.send("MULTI", "INCR a", "EXEC", "MULTI", "INCR a", "INCR a", "EXEC", "GET a")
@@ -38,6 +40,7 @@ func TestPipelinedTransactionsShareABatch(t *testing.T) {
 // A read-only transaction bypasses the log. It needs one leadership confirmation on the master and
 // none on a replica.
 func TestExecWithReadsIsARead(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.want("SET a 1", "OK")
@@ -63,6 +66,7 @@ func TestExecWithReadsIsARead(t *testing.T) {
 // Replies of local commands appear in command order, and local commands do not run if the
 // transaction is aborted.
 func TestLocalCommandsInsideMulti(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.send("MULTI", "PING", "SET a zero", "SELECT 1", "SET a one", "SELECT 99", "CLIENT SETNAME me", "GET a", "ECHO x", "EXEC", "GET a", "CLIENT GETNAME")
@@ -81,6 +85,7 @@ func TestLocalCommandsInsideMulti(t *testing.T) {
 
 // A replica rejects a write as soon as it is queued, so EXEC is aborted.
 func TestMultiOnReplica(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.node.setRole(topology.Role{LinkUp: true})
 	p := r.dial(t)
@@ -90,6 +95,7 @@ func TestMultiOnReplica(t *testing.T) {
 
 // EXEC, DISCARD and errors leave the transaction in the expected state.
 func TestMultiBookkeeping(t *testing.T) {
+	t.Parallel()
 	p := start(t).dial(t)
 	runExchanges(t, p, []exchange{
 		{"EXEC", "!ERR EXEC without MULTI"},
@@ -125,6 +131,7 @@ func TestMultiBookkeeping(t *testing.T) {
 
 // WATCH detects changes by any client and by expiration. EXEC and UNWATCH clear the watched keys.
 func TestWatch(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name   string
 		before func(r *testServer, p, other *peer)
@@ -139,6 +146,7 @@ func TestWatch(t *testing.T) {
 		{"the key expires", func(r *testServer, _, _ *peer) { r.node.clock.Advance(time.Minute) }, "null[]"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
 			for _, write := range []string{"", "SET b 1"} {
 				r := start(t)
 				p, other := r.dial(t), r.dial(t)
@@ -163,6 +171,7 @@ func TestWatch(t *testing.T) {
 
 // WATCH runs after the writes that precede it in the pipeline.
 func TestWatchRunsAfterEarlierWrites(t *testing.T) {
+	t.Parallel()
 	p := start(t).dial(t)
 	p.send("SET a 1", "WATCH a", "MULTI", "INCR a", "EXEC", "GET a")
 	p.wantAll("OK", "OK", "OK", "QUEUED", "[:2]", "2")
@@ -170,6 +179,7 @@ func TestWatchRunsAfterEarlierWrites(t *testing.T) {
 
 // The transaction queue has a size limit and holds copies of the arguments.
 func TestQueueIsBoundedAndCopied(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *respserver.Config) { c.Runtime.MaxEntryBytes = 10_000 })
 	p := r.dial(t)
 	p.want("MULTI", "OK")
@@ -190,6 +200,7 @@ func TestQueueIsBoundedAndCopied(t *testing.T) {
 
 // An EXEC that is in doubt gets a single INDOUBT reply.
 func TestExecInDoubt(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	r.node.setOutcome(command.InDoubt)

@@ -18,9 +18,16 @@ func PortUsers(password string) *acl.Users {
 
 // ParkIdle tells the idle connections to park without waiting for parkTicks, and returns how many
 // connections have parked.
-func (s *Server) ParkIdle() (parked int) {
+func (s *Server) ParkIdle() int {
 	for _, c := range s.clients() {
 		c.parkIfIdle(s.tick.Load() + parkTicks + 1)
+	}
+	return s.Parked()
+}
+
+// Parked returns the number of parked connections.
+func (s *Server) Parked() (parked int) {
+	for _, c := range s.clients() {
 		if c.lc.is(stateParked) {
 			parked++
 		}

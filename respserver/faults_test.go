@@ -114,6 +114,7 @@ func outcomeOf(v resp.Value) writeOutcome {
 // Under random leadership and log faults, acknowledged writes persist and rejected writes never
 // happen. After an unknown outcome, the connection executes nothing more and is closed.
 func TestWriteOutcomesAreAccurateUnderFaults(t *testing.T) {
+	t.Parallel()
 	rounds := 12
 	if testing.Short() {
 		rounds = 4

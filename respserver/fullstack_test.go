@@ -3,6 +3,7 @@ package respserver_test
 import (
 	"context"
 	"log/slog"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/internal/testkit/loopback"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
@@ -40,6 +42,11 @@ type fullStack struct {
 	waits    *blocking.Waiters
 	feed     *notify.Feed
 	role     atomic.Pointer[topology.Role]
+
+	// timeouts is the clock for all waits on the log. It is paused until resumeTimeouts is called,
+	// so that a busy machine cannot make a command time out.
+	timeouts       clock.Pausable
+	resumeTimeouts func()
 }
 
 func (w *fullStack) Role() topology.Role { return *w.role.Load() }
@@ -74,13 +81,21 @@ func fullTable(tb testing.TB) *command.Table {
 // startFullStack starts a server whose node is the master for term 1.
 func startFullStack(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.ProposerConfig)) *fullStack {
 	tb.Helper()
+	return startFullStackOn(tb, listenTCP(tb), changes...)
+}
+
+func startFullStackOn(tb testing.TB, ln net.Listener, changes ...func(*respserver.Config, *raftfsm.ProposerConfig)) *fullStack {
+	tb.Helper()
 	table := fullTable(tb)
 	quiet := slog.New(slog.DiscardHandler)
 	hub := pubsub.NewHub(pubsub.Limits{})
 	w := &fullStack{tracked: tracking.New(tracking.Limits{}), store: store.New(16), feed: notify.New(hub, func() { tb.Error("a message was lost") })}
+	w.timeouts.Pause()
+	w.resumeTimeouts = sync.OnceFunc(w.timeouts.Resume)
 	w.waits = blocking.New(blocking.Config{
-		Process: func() uint64 { return 7 },
-		End:     func(ctx context.Context, id store.WaitID) error { return w.proposer.EndWaits(ctx, id) },
+		Timeouts: &w.timeouts,
+		Process:  func() uint64 { return 7 },
+		End:      func(ctx context.Context, id store.WaitID) error { return w.proposer.EndWaits(ctx, id) },
 	})
 	w.fsm = raftfsm.New(raftfsm.Config{
 		Store: w.store, Lookup: table.ByName, Clock: clock.System{}, Log: quiet, Sink: feedSink{w.feed},
@@ -97,11 +112,11 @@ func startFullStack(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.
 	n := newFakeNode()
 	cfg := baseConfig(n)
 	cfg.Tracking, cfg.Hub, cfg.Messages, cfg.Waiters = w.tracked, hub, w.feed, w.waits
-	cfg.Users = w
+	cfg.Users, cfg.Timeouts = w, &w.timeouts
 	settings := store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20}
 	prop := raftfsm.ProposerConfig{
 		FSM: w.fsm, Applier: w.loop, Log: quiet, NodeID: "n1", ClusterID: func() string { return "c1" },
-		Settings: settings, HashSeed: [2]uint64{1, 2},
+		Settings: settings, HashSeed: [2]uint64{1, 2}, Timeouts: &w.timeouts,
 	}
 	for _, change := range changes {
 		change(&cfg, &prop)
@@ -119,7 +134,8 @@ func startFullStack(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.
 	cfg.Level, cfg.SizeOf, cfg.Runtime.MaxEntryBytes = w.fsm.Level, raftfsm.SizeOf, int(settings.MaxEntryBytes)
 	w.establish(tb)
 	w.initUsers(tb, table)
-	w.testServer = serve(tb, n, cfg)
+	w.testServer = serve(tb, ln, n, cfg)
+	tb.Cleanup(w.resumeTimeouts)
 	return w
 }
 
@@ -155,6 +171,7 @@ func (w *fullStack) establish(tb testing.TB) {
 
 // stepDown follows the same sequence as a real node that loses leadership.
 func (w *fullStack) stepDown() {
+	w.resumeTimeouts() // waiters can no longer be canceled through the log
 	w.CloseClients()
 	w.proposer.StepDown()
 	w.waits.Deposed()
@@ -179,6 +196,7 @@ func (w *fullStack) awaitHeld(tb testing.TB, n int) {
 // Later commands are not executed, and the connection closes. The next term decides whether the
 // entry commits.
 func TestLeadershipLossWithEntryInFlight(t *testing.T) {
+	t.Parallel()
 	for _, committed := range []bool{true, false} {
 		for _, proto := range []string{"2", "3"} {
 			w := startFullStack(t)
@@ -208,6 +226,7 @@ func TestLeadershipLossWithEntryInFlight(t *testing.T) {
 // On step-down, entries already handed to Raft are in doubt, queued requests are rejected, and idle
 // connections and subscribers are closed.
 func TestStepDownCompletesAllRequests(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	idle, listener, tx := w.dial(t), w.dial(t), w.dial(t)
 	idle.want("PING", "PONG")
@@ -248,8 +267,10 @@ func TestStepDownCompletesAllRequests(t *testing.T) {
 // When Raft definitively rejects an entry, its commands are rejected in order, later commands do
 // not overtake them, and the connection stays open.
 func TestRaftRejectionsAreDefinite(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]error{"the queue is full": raft.ErrEnqueueTimeout, "a transfer is in progress": raft.ErrLeadershipTransferInProgress} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			w := startFullStack(t)
 			p := w.dial(t)
 			w.loop.Fail(fault)
@@ -266,7 +287,8 @@ func TestRaftRejectionsAreDefinite(t *testing.T) {
 // If Raft never completes an entry, its commands are in doubt after a timeout and the connection
 // closes.
 func TestDroppedEntriesTimeOut(t *testing.T) {
-	dropping := &droppingRaft{ended: make(chan struct{})}
+	t.Parallel()
+	dropping := &droppingRaft{dropped: make(chan struct{}, 1), ended: make(chan struct{})}
 	t.Cleanup(func() { close(dropping.ended) })
 	w := startFullStack(t, func(_ *respserver.Config, p *raftfsm.ProposerConfig) {
 		p.Timeout = 100 * time.Millisecond
@@ -275,6 +297,8 @@ func TestDroppedEntriesTimeOut(t *testing.T) {
 	p := w.dial(t)
 	dropping.drops.Store(true)
 	p.send("SELECT 2", "SET a 1", "ECHO x", "CLIENT REPLY OFF", "SET b 1")
+	<-dropping.dropped
+	w.resumeTimeouts()
 	p.wantAll("OK", inDoubtTimeout, "x", readOnly, readOnly)
 	p.wantClosed()
 }
@@ -282,12 +306,14 @@ func TestDroppedEntriesTimeOut(t *testing.T) {
 // droppingRaft accepts entries but never applies them.
 type droppingRaft struct {
 	raftfsm.Applier
-	drops atomic.Bool
-	ended chan struct{} // closing it resolves the futures of dropped entries
+	drops   atomic.Bool
+	dropped chan struct{} // signaled when an entry is dropped
+	ended   chan struct{} // closing it resolves the futures of dropped entries
 }
 
 func (f *droppingRaft) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	if f.drops.Load() {
+		wake.Notify(f.dropped)
 		return droppedFuture{ended: f.ended}
 	}
 	return f.Applier.Apply(cmd, timeout)
@@ -307,6 +333,7 @@ func (f droppedFuture) Error() error {
 
 // A transaction that is in doubt does not run its local commands.
 func TestTransactionInDoubtRunsNoLocals(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p := w.dial(t)
 	w.loop.Hold()
@@ -323,6 +350,7 @@ func TestTransactionInDoubtRunsNoLocals(t *testing.T) {
 
 // A command aborts EXEC if and only if it modifies a watched key.
 func TestWatchOverTheLog(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	for name, change := range map[string]struct {
 		by  string
@@ -351,6 +379,7 @@ func TestWatchOverTheLog(t *testing.T) {
 // The reads in a pipeline see all earlier writes and no later ones, regardless of how the commands
 // are grouped.
 func TestReadsNeverOvertakeWrites(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p := w.dial(t)
 	var lines, want []string
@@ -378,6 +407,7 @@ func TestReadsNeverOvertakeWrites(t *testing.T) {
 
 // READONLY errors state the cause of an ongoing outage.
 func TestErrorsIncludeOutageReason(t *testing.T) {
+	t.Parallel()
 	var why atomic.Pointer[string]
 	why.Store(new(""))
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Outage = func() string { return *why.Load() } })

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -272,11 +273,11 @@ func (n *fakeNode) batchSizes() []int {
 	return n.mu.sizes
 }
 
-// testServer is a server on a loopback port, backed by a fake node.
+// testServer is a server on a loopback port or in memory, backed by a fake node.
 type testServer struct {
 	*respserver.Server
 	node   *fakeNode
-	ln     *net.TCPListener
+	ln     net.Listener
 	addr   string
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -325,27 +326,47 @@ func adminTable(tb testing.TB, admin *adminapi.Config) *command.Table {
 // start starts a data port server, using the default configuration with the given changes applied.
 func start(tb testing.TB, changes ...func(*respserver.Config)) *testServer {
 	tb.Helper()
+	return startOn(tb, listenTCP(tb), changes...)
+}
+
+// startInMemory is like start but uses no sockets, so it works under testing/synctest.
+func startInMemory(tb testing.TB, changes ...func(*respserver.Config)) *testServer {
+	tb.Helper()
+	return startOn(tb, newMemoryListener(), changes...)
+}
+
+func startOn(tb testing.TB, ln net.Listener, changes ...func(*respserver.Config)) *testServer {
+	tb.Helper()
 	n := newFakeNode()
 	cfg := baseConfig(n)
 	cfg.Table = dataTable(tb)
 	for _, change := range changes {
 		change(&cfg)
 	}
-	return serve(tb, n, cfg)
+	return serve(tb, ln, n, cfg)
 }
 
-func serve(tb testing.TB, n *fakeNode, cfg respserver.Config) *testServer {
+// listenTCP listens on a loopback port. Its connections have small send buffers, so a client that
+// does not read makes the server queue output after less than 1 MiB.
+func listenTCP(tb testing.TB) net.Listener {
 	tb.Helper()
-	var lc net.ListenConfig
-	ln, err := lc.Listen(context.Background(), "tcp", "127.0.0.1:0")
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		tb.Fatal(err)
 	}
+	return wrappingListener{ln, func(c net.Conn) net.Conn {
+		_ = c.(*net.TCPConn).SetWriteBuffer(192 << 10)
+		return c
+	}}
+}
+
+func serve(tb testing.TB, ln net.Listener, n *fakeNode, cfg respserver.Config) *testServer {
+	tb.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &testServer{Server: respserver.New(cfg), node: n, ln: ln.(*net.TCPListener), addr: ln.Addr().String(), cancel: cancel, done: make(chan struct{})}
+	r := &testServer{Server: respserver.New(cfg), node: n, ln: ln, addr: ln.Addr().String(), cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(r.done)
-		if err := r.Serve(ctx, testTransport.listen(ln)); err != nil {
+		if err := r.Serve(ctx, withTransport(tb, ln)); err != nil {
 			tb.Errorf("Serve: %v", err)
 		}
 	}()
@@ -372,13 +393,13 @@ type peer struct {
 
 func (r *testServer) dial(tb testing.TB) *peer {
 	tb.Helper()
-	conn, err := (&net.Dialer{Timeout: testTimeout}).DialContext(context.Background(), "tcp", r.addr)
-	if err != nil {
-		tb.Fatal(err)
+	if l, ok := r.ln.(*memoryListener); ok {
+		return l.dial(tb, "127.0.0.1:1")
 	}
-	conn = testTransport.wrap(tb, conn)
-	tb.Cleanup(func() { _ = conn.Close() })
-	return &peer{tb: tb, conn: conn}
+	if usesTLS(tb) {
+		return r.dialTLS(tb)
+	}
+	return dialPeer(tb, r.addr)
 }
 
 // encode returns the RESP encoding of a space-separated command.
@@ -420,17 +441,19 @@ func (p *peer) read() resp.Value {
 
 func (p *peer) tryRead(timeout time.Duration) (resp.Value, error) {
 	_ = p.conn.SetReadDeadline(time.Now().Add(timeout))
-	chunk := make([]byte, 64<<10)
 	for {
 		if v, n, err := decode.Reply(p.buf); err == nil {
-			p.buf = p.buf[n:]
+			if p.buf = p.buf[n:]; len(p.buf) == 0 {
+				p.buf = nil // an idle peer retains no memory
+			}
 			return v, nil
 		}
-		n, err := p.conn.Read(chunk)
+		p.buf = slices.Grow(p.buf, max(len(p.buf), 512))
+		n, err := p.conn.Read(p.buf[len(p.buf):cap(p.buf)])
 		if err != nil {
 			return resp.None, err
 		}
-		p.buf = append(p.buf, chunk[:n]...)
+		p.buf = p.buf[:len(p.buf)+n]
 	}
 }
 

@@ -24,6 +24,7 @@ func retainedMemory() int64 {
 // What an idle connection retains does not depend on what it has done before. The limits include
 // about 2 KiB for the client's end of the connection and the test's own state.
 func TestIdleConnectionsReleaseTheirMemory(t *testing.T) {
+	// Not parallel, because the test measures the whole process.
 	if testkit.RaceEnabled {
 		t.Skip("the race detector enlarges stacks")
 	}
@@ -59,6 +60,11 @@ func TestIdleConnectionsReleaseTheirMemory(t *testing.T) {
 			for range n {
 				tc.use(w.dial(t), other)
 			}
+			parked := w.ParkIdle
+			if name == "subscriber" { // one case waits for housekeeping to park the connections
+				parked = w.Parked
+			}
+			eventually(t, "the connections park", func() bool { return parked() == n+1 })
 			var each int64
 			defer func() { t.Logf("%d bytes per connection", each) }()
 			eventually(t, "the connections release their memory", func() bool {
@@ -71,6 +77,7 @@ func TestIdleConnectionsReleaseTheirMemory(t *testing.T) {
 
 // Parking loses no input, message or connection state, whenever it happens.
 func TestParkingIsInvisible(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p, subscriber := w.dial(t), w.dial(t)
 	subscriber.want("SUBSCRIBE c", "[subscribe c :1]")
@@ -101,6 +108,7 @@ func TestParkingIsInvisible(t *testing.T) {
 
 // P8: A drain closes parked connections, and the server notices when their clients disconnect.
 func TestParkedConnectionsClose(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	leaving, drained := r.dial(t), r.dial(t)
 	eventually(t, "both connections park", func() bool { return r.ParkIdle() == 2 })

@@ -33,6 +33,7 @@ func randomReply(rnd *rand.Rand, depth int) resp.Value {
 
 // Encoding a reply element by element produces the same bytes as encoding it whole.
 func TestIncrementalEncodingMatchesWhole(t *testing.T) {
+	t.Parallel()
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 3))
 	for range 500 {
@@ -54,6 +55,7 @@ func TestIncrementalEncodingMatchesWhole(t *testing.T) {
 
 // P7: WAIT polls a failed replica less and less often, but still notices its recovery promptly.
 func TestWaitPollingBacksOff(t *testing.T) {
+	t.Parallel()
 	polls, interval := 0, minPollInterval
 	for waited := time.Duration(0); waited < 10*time.Minute; waited += interval {
 		polls++
@@ -69,6 +71,7 @@ func TestWaitPollingBacksOff(t *testing.T) {
 // P8: When there are many clients, as after a failover, the client statistics are cached for a
 // tick.
 func TestClientStatsAreCachedForManyClients(t *testing.T) {
+	t.Parallel()
 	table, err := command.Join(ConnectionSpecs())
 	if err != nil {
 		t.Fatal(err)
@@ -91,6 +94,7 @@ func TestClientStatsAreCachedForManyClients(t *testing.T) {
 
 // Integers are accepted only in canonical form.
 func TestParseInt(t *testing.T) {
+	t.Parallel()
 	for text, ok := range map[string]bool{
 		"0": true, "-1": true, "9223372036854775807": true, "-9223372036854775808": true,
 		"": false, "01": false, "+1": false, "-0": false, " 1": false, "1 ": false, "9223372036854775808": false, "1e3": false, "0x1": false,
@@ -122,6 +126,7 @@ func closed(conn net.Conn) bool {
 
 // An idle connection closes immediately. A busy one closes when it finishes its pipeline.
 func TestCloseAfterReply(t *testing.T) {
+	t.Parallel()
 	l, peer := newLifecycle(t)
 	l.closeAfterReply()
 	if !closed(peer) || l.begin(1) || l.ctx.Err() == nil {
@@ -144,6 +149,7 @@ func TestCloseAfterReply(t *testing.T) {
 // Closing wakes a blocked connection, even if the close was requested before the connection
 // blocked.
 func TestUnblock(t *testing.T) {
+	t.Parallel()
 	l, _ := newLifecycle(t)
 	l.begin(1)
 	if l.unblock(wakeTimeout) {
@@ -178,6 +184,7 @@ func TestUnblock(t *testing.T) {
 
 // Idle and wait times are measured from the last state change.
 func TestLifecycleTimers(t *testing.T) {
+	t.Parallel()
 	l, _ := newLifecycle(t)
 	l.begin(10)
 	if l.idleFor(100) != -1 {

@@ -5,6 +5,7 @@ import "testing"
 // Pipelined scripts run once each and in order, even if large replies cause the rest of the
 // pipeline to be deferred.
 func TestLargeScriptRepliesAreAllSent(t *testing.T) {
+	t.Parallel()
 	const calls, size = 6, 9_000_000
 	p := startFullStack(t).dial(t)
 	for range calls {

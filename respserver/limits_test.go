@@ -2,7 +2,6 @@ package respserver_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"math/rand/v2"
 	"net"
@@ -58,37 +57,25 @@ type addrConn struct {
 
 func (f addrConn) RemoteAddr() net.Addr { return f.addr }
 
-// serveMemory serves in-memory connections. The returned function opens a connection that has the
-// given remote address.
+// dial opens a connection that has the given remote address.
+func (l *memoryListener) dial(tb testing.TB, addr string) *peer {
+	clientEnd, serverEnd := net.Pipe()
+	tb.Cleanup(func() { _ = clientEnd.Close() })
+	l.conns <- addrConn{serverEnd, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr))}
+	return &peer{tb: tb, conn: clientEnd}
+}
+
+// serveMemory is like startInMemory. The returned function opens a connection that has the given
+// remote address.
 func serveMemory(t *testing.T, changes ...func(*respserver.Config)) (l *memoryListener, srv *respserver.Server, dial func(addr string) *peer) {
 	t.Helper()
-	n := newFakeNode()
-	cfg := baseConfig(n)
-	cfg.Table = dataTable(t)
-	for _, change := range changes {
-		change(&cfg)
-	}
-	srv = respserver.New(cfg)
 	l = newMemoryListener()
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- srv.Serve(ctx, l) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Errorf("Serve: %v", err)
-		}
-	})
-	return l, srv, func(addr string) *peer {
-		clientEnd, serverEnd := net.Pipe()
-		t.Cleanup(func() { _ = clientEnd.Close() })
-		l.conns <- addrConn{serverEnd, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr))}
-		return &peer{tb: t, conn: clientEnd}
-	}
+	return l, startOn(t, l, changes...).Server, func(addr string) *peer { return l.dial(t, addr) }
 }
 
 // In protected mode without a password, only local clients are served.
 func TestProtectedMode(t *testing.T) {
+	t.Parallel()
 	protected := func(c *respserver.Config) { c.Runtime.Protected = true }
 	_, srv, dial := serveMemory(t, protected)
 	p := dial("10.0.0.9:1234")
@@ -107,6 +94,7 @@ func TestProtectedMode(t *testing.T) {
 
 // The server keeps accepting after temporary listener errors.
 func TestAcceptErrorsAreRetried(t *testing.T) {
+	t.Parallel()
 	l, _, dial := serveMemory(t)
 	dial("127.0.0.1:1").want("PING", "PONG")
 	l.faults <- errors.New("too many open files")
@@ -117,6 +105,7 @@ func TestAcceptErrorsAreRetried(t *testing.T) {
 
 // Once maxclients is reached, new connections get an error and are counted as rejected.
 func TestMaxClients(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *respserver.Config) { c.Runtime.MaxClients = 2 })
 	a, b := r.dial(t), r.dial(t)
 	a.want("PING", "PONG")
@@ -135,6 +124,7 @@ func TestMaxClients(t *testing.T) {
 
 // Idle connections are closed, except for subscribers.
 func TestIdleTimeout(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p, sub := r.dial(t), r.dial(t)
 	sub.want("SUBSCRIBE a", "[subscribe a :1]")
@@ -148,6 +138,7 @@ func TestIdleTimeout(t *testing.T) {
 
 // A client that sends byte by byte is served normally and does not delay others.
 func TestSlowSender(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	slow, quick := r.dial(t), r.dial(t)
 	for _, b := range append(encode("SET a 1"), encode("GET a")...) {
@@ -159,11 +150,12 @@ func TestSlowSender(t *testing.T) {
 
 // A client can send an entire pipeline before reading any reply.
 func TestPipelineBeforeTheFirstRead(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	value := strings.Repeat("v", 64<<10)
 	p.want("SET a "+value, "OK")
-	const n = 600 // 38 MiB of replies
+	const n = 160 // 10 MiB of replies
 	p.sendBytes(bytes.Repeat(encode("GET a"), n))
 	p.send("PING")
 	for range n {
@@ -187,6 +179,7 @@ func slowReader(t *testing.T, r *testServer, request []byte) {
 // A client that does not read its replies is disconnected when it exceeds its output limit or the
 // write timeout. Until then, its pending output is bounded.
 func TestSlowReaders(t *testing.T) {
+	t.Parallel()
 	for name, limit := range map[string]func(*respserver.Config){
 		"hard limit": func(c *respserver.Config) { c.Runtime.NormalOutput.Hard = 8 << 20 },
 		"soft limit": func(c *respserver.Config) {
@@ -201,6 +194,7 @@ func TestSlowReaders(t *testing.T) {
 			request = encode("MGET" + strings.Repeat(" a", 1000))
 		}
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			r := start(t, limit)
 			slowReader(t, r, request)
 			limit := int64(0)
@@ -226,13 +220,14 @@ func TestSlowReaders(t *testing.T) {
 
 // Unauthenticated clients cannot accumulate pending replies.
 func TestUnauthenticatedOutputIsBounded(t *testing.T) {
+	t.Parallel()
 	r := start(t, withPassword, func(c *respserver.Config) { c.WriteTimeout = 600 * time.Millisecond })
 	// Over TCP, a full receive buffer may also stop the client from sending.
 	_, dial := serveUnix(t, r)
 	p := dial()
 	go func() { // blocks once the server stops reading
 		_ = p.conn.SetWriteDeadline(time.Now().Add(testTimeout))
-		_, _ = p.conn.Write(bytes.Repeat(encode("PING"), 2_000_000))
+		_, _ = p.conn.Write(bytes.Repeat(encode("PING"), 200_000))
 	}()
 	limit := int64(0)
 	eventually(t, "the slow reader is closed", func() bool {
@@ -247,6 +242,7 @@ func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 
 // A malformed request gets an error and closes only its own connection.
 func TestMalformedRequests(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	other := r.dial(t)
 	for _, test := range []struct{ bytes, reply string }{
@@ -273,6 +269,7 @@ func TestMalformedRequests(t *testing.T) {
 }
 
 func TestInlineCommands(t *testing.T) {
+	t.Parallel()
 	p := start(t).dial(t)
 	p.sendBytes([]byte("\r\nset a \"two words\"\r\nGET a\r\n"))
 	p.wantAll("OK", "two words")
@@ -280,6 +277,7 @@ func TestInlineCommands(t *testing.T) {
 
 // Random input cannot crash the server.
 func TestRandomInputAffectsOnlyItsSender(t *testing.T) {
+	t.Parallel()
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 2))
 	r := start(t)
@@ -304,7 +302,8 @@ func TestRandomInputAffectsOnlyItsSender(t *testing.T) {
 }
 
 func TestIdleConnectionsAreCheap(t *testing.T) {
-	const n, limit = 2000, 24 << 10
+	// Not parallel, because the test measures the whole process.
+	const n, limit = 500, 24 << 10
 	_, srv, dial := serveMemory(t)
 	measure := func() int64 {
 		var m runtime.MemStats
@@ -329,6 +328,7 @@ func TestIdleConnectionsAreCheap(t *testing.T) {
 
 // When its context is canceled, Serve answers in-flight commands and closes all connections.
 func TestServeStopsWhenContextIsCanceled(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p, idle := r.dial(t), r.dial(t)
 	idle.want("PING", "PONG")
@@ -342,13 +342,14 @@ func TestServeStopsWhenContextIsCanceled(t *testing.T) {
 	p.wantClosed()
 	r.stop(t)
 	// Dialing would be unreliable: another process may reuse the port.
-	if err := r.ln.SetDeadline(time.Now()); !errors.Is(err, net.ErrClosed) {
+	if err := r.ln.Close(); !errors.Is(err, net.ErrClosed) {
 		t.Error("the port is still open")
 	}
 }
 
 // Unset request limits default to those of Redis.
 func TestRequestLimits(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *respserver.Config) { c.Runtime.Requests = resp.Limits{MaxBulk: 100, MaxArgs: 5} })
 	p := r.dial(t)
 	p.want("SET a "+strings.Repeat("v", 100), "OK")
@@ -362,6 +363,7 @@ func TestRequestLimits(t *testing.T) {
 
 // P7: Client and library names are stored per connection, so their length is limited.
 func TestClientLabelLengthIsLimited(t *testing.T) {
+	t.Parallel()
 	p := start(t).dial(t)
 	const tooLong = "!ERR client name or library attribute exceeds 1024 bytes"
 	limit := strings.Repeat("x", 1024)

@@ -13,6 +13,7 @@ import (
 // command sent after MULTI. Reads and deletions outside a transaction succeed. EXEC fails if a
 // command queued earlier adds data. Rejected commands never reach the log.
 func TestWritesAreRejectedWhenOutOfMemory(t *testing.T) {
+	t.Parallel()
 	const oom = "!OOM command not allowed when used memory > 'maxmemory'."
 	var short atomic.Bool
 	r := start(t, func(cfg *respserver.Config) {

@@ -52,6 +52,7 @@ func value(kind dto.MetricType, m *dto.Metric) float64 {
 
 // Metrics count commands correctly, and only known commands appear as labels.
 func TestMetrics(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.send("SET a 1", "SET b x", "GET a", "GET none", "MGET a b c d", "INCR b", "SET a", "NOSUCH x", "CLIENT ID", "GET a b")
@@ -88,6 +89,7 @@ func TestMetrics(t *testing.T) {
 }
 
 func TestRejectedCallsAreCounted(t *testing.T) {
+	t.Parallel()
 	r := start(t, withPassword)
 	r.dial(t).want("GET a", noAuth)
 	if got := gather(t, r); got["redis_commands_rejected_calls_total{get}"] != 1 || got["redis_errors_total{NOAUTH}"] != 1 {
@@ -98,6 +100,7 @@ func TestRejectedCallsAreCounted(t *testing.T) {
 // P7: Script errors can neither break the metrics nor leak data into labels. Custom error codes are
 // counted.
 func TestScriptsPutNoDataIntoLabels(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p := w.dial(t)
 	for _, script := range []string{

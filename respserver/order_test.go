@@ -7,6 +7,7 @@ import (
 
 // Replies stay in command order, even around commands that change the reply mode.
 func TestReplyOrderAcrossModeChanges(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct{ pipeline, replies []string }{
 		"RESET turns replies back on": {
 			[]string{"CLIENT REPLY OFF", "PING", "RESET", "PING"},
@@ -74,6 +75,7 @@ func TestReplyOrderAcrossModeChanges(t *testing.T) {
 	} {
 		for _, proto := range []string{"2", "3"} {
 			t.Run(name+" in RESP"+proto, func(t *testing.T) {
+				t.Parallel()
 				p := start(t).dial(t)
 				if proto == "3" {
 					p.do("HELLO 3")
@@ -122,12 +124,14 @@ func inProto(reply, proto string) string {
 // To prevent cross-protocol scripting, an HTTP request is neither answered nor executed. Earlier
 // commands are unaffected.
 func TestHTTPRequestsAreRejected(t *testing.T) {
+	t.Parallel()
 	for name, request := range map[string]string{
 		"POST":            "POST / HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\nSET a 1\r\n",
 		"GET with a Host": "GET / HTTP/1.1\r\nHost: 127.0.0.1\r\nSET a 1\r\n",
 		"as an array":     string(encode("post x")) + "SET a 1\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			r := start(t)
 			p := r.dial(t)
 			p.sendBytes([]byte("SET b 1\r\n" + request))

@@ -33,6 +33,7 @@ func faultySpecs() []*command.Spec {
 // On every execution path, a read that panics gets an error reply, its source location is logged,
 // and other commands are unaffected.
 func TestReadsThatPanicAreAnswered(t *testing.T) {
+	t.Parallel()
 	const internal = "!ERR internal error"
 	var log logBuffer
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {

@@ -9,6 +9,7 @@ import (
 
 // P5: Fencing a cluster leaves no submitted command in doubt.
 func TestFenceAnswersInFlightCommands(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	busy := r.dial(t)
 	r.node.setHold(true)
@@ -26,6 +27,7 @@ func TestFenceAnswersInFlightCommands(t *testing.T) {
 }
 
 func TestOnlyLosingAccessDisconnectsClients(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.want("PING", "PONG")

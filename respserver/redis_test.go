@@ -115,6 +115,7 @@ func (p *peer) replies(n int) (list []string) {
 // Two connections send random pipelines that interfere with each other. The replies match those of
 // redis-server exactly.
 func TestPipelinesAgreeWithRedis(t *testing.T) {
+	t.Parallel()
 	rounds := 200
 	if testing.Short() {
 		rounds = 40
@@ -172,6 +173,7 @@ func dialPeer(tb testing.TB, addr string) *peer {
 // Replies to valid and invalid connection and server commands match those of redis-server in both
 // RESP2 and RESP3. Each case uses a new connection.
 func TestCommandRepliesMatchRedis(t *testing.T) {
+	t.Parallel()
 	redis := testkit.StartRedis(t, "--enable-debug-command", "yes")
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Runtime.DebugCommand = "yes" })
 	for _, pipeline := range [][]string{
@@ -389,6 +391,7 @@ func TestCommandRepliesMatchRedis(t *testing.T) {
 // The Sentinel port's replies match those of Redis Sentinel, and QUIT is its only additional
 // command.
 func TestSentinelPortMatchesRedisSentinel(t *testing.T) {
+	t.Parallel()
 	sentinel := testkit.StartSentinel(t, testkit.StartRedis(t), "mymaster")
 	r, _ := startSentinelPort(t)
 	for _, pipeline := range [][]string{

@@ -11,6 +11,7 @@ import (
 // in transactions. An empty name disables the command. A new name may be another command's old
 // name.
 func TestRenamedCommands(t *testing.T) {
+	t.Parallel()
 	p := start(t, func(c *respserver.Config) {
 		c.Renamed = []config.Rename{{From: "get", To: "fetch"}, {From: "echo", To: "get"}, {From: "time", To: ""}}
 	}).dial(t)

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
@@ -22,6 +25,7 @@ import (
 // A client that disconnects while blocked is cleaned up, even if the EOF follows more input than
 // the read-ahead buffer holds.
 func TestBlockedClientDisconnectWithUnreadInput(t *testing.T) {
+	t.Parallel()
 	if !detectsHangUpBehindData {
 		t.Skip("requires POLLRDHUP")
 	}
@@ -30,6 +34,7 @@ func TestBlockedClientDisconnectWithUnreadInput(t *testing.T) {
 		"half closing": (*peer).closeWrite,
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			r := start(t)
 			r.node.twoReplicas(0)
 			p := r.dial(t)
@@ -46,6 +51,7 @@ func TestBlockedClientDisconnectWithUnreadInput(t *testing.T) {
 
 // Watched keys are limited in number and size, and watching a key again uses no more memory.
 func TestWatchedKeysAreBounded(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *respserver.Config) { c.Runtime.MaxEntryBytes = 10_000 })
 	p := r.dial(t)
 	for range 300 {
@@ -63,6 +69,7 @@ func TestWatchedKeysAreBounded(t *testing.T) {
 
 // Watching a key a second time, in the same or another database, does not mask an earlier change.
 func TestRewatchDoesNotHideChanges(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p, other := r.dial(t), r.dial(t)
 	p.want("WATCH a", "OK")
@@ -81,36 +88,18 @@ func TestRewatchDoesNotHideChanges(t *testing.T) {
 // In a pipeline, each large reply is encoded and released before the next read runs, so repeating a
 // command does not increase memory use.
 func TestLargeRepliesDoNotAccumulate(t *testing.T) {
-	const keys, times = 10_000, 40
-	var live []int // number of uncollected replies at each read
-	var mu sync.Mutex
-	alive := 0
-	remaining := func() int {
-		mu.Lock()
-		defer mu.Unlock()
-		return alive
-	}
+	// Not parallel, because the test measures the whole process.
+	const keys, times = 10_000, 5
+	var earlier []weak.Pointer[resp.Value] // owned by the connection's goroutine
 	list := &command.Spec{
 		Name: "list", Arity: 1, Group: "generic",
 		Do: command.Reads(func([][]byte) (int, error) { return 0, nil }, func(*store.Reader, int) resp.Value {
-			values := make([]resp.Value, keys)
-			for i := range values {
-				values[i] = resp.BulkString("0123456789012345678901234567890123456789")
-			}
 			runtime.GC()
-			// Cleanups run asynchronously after the collection.
-			for started := time.Now(); remaining() > times/4 && time.Since(started) < time.Second; runtime.GC() {
-				runtime.Gosched()
+			if live := slices.DeleteFunc(slices.Clone(earlier), func(p weak.Pointer[resp.Value]) bool { return p.Value() == nil }); len(live) > 1 {
+				t.Errorf("at read %d, %d earlier replies were still in memory", len(earlier), len(live))
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			live = append(live, alive)
-			alive++
-			runtime.AddCleanup(&values[0], func(int) {
-				mu.Lock()
-				alive--
-				mu.Unlock()
-			}, 0)
+			values := slices.Repeat([]resp.Value{resp.BulkString(strings.Repeat("v", 40))}, keys)
+			earlier = append(earlier, weak.Make(&values[0]))
 			return resp.Array(values...)
 		}),
 	}
@@ -127,17 +116,11 @@ func TestLargeRepliesDoNotAccumulate(t *testing.T) {
 			t.Fatalf("%d elements", got)
 		}
 	}
-	mu.Lock()
-	defer mu.Unlock()
-	for i, n := range live {
-		if n > times/2 {
-			t.Fatalf("at read %d, %d earlier replies were still in memory", i, n)
-		}
-	}
 }
 
 // As in Redis, removing the password also authenticates clients that are already connected.
 func TestRemovingPasswordAdmitsConnectedClients(t *testing.T) {
+	t.Parallel()
 	r := start(t, withPassword)
 	p := r.dial(t)
 	p.want("GET a", "!NOAUTH Authentication required.")
@@ -166,89 +149,96 @@ func (b *logBuffer) text() string {
 
 // Keys, values and passwords never appear in logs, CLIENT LIST, INFO or metrics, even after errors.
 func TestNoUserDataInLogsListsOrMetrics(t *testing.T) {
-	const secret = "swordfish"
-	fault := &command.Spec{
-		Name: "fault", Arity: -1, Group: "server",
-		Do: command.Locally(func(_ command.Conn, args [][]byte) resp.Value { panic("cannot store " + string(args[1])) }),
-	}
-	var log logBuffer
-	r := start(t, withPassword, func(c *respserver.Config) {
-		c.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-		c.CommandTimeout = 500 * time.Millisecond
-		c.Runtime.Requests.MaxQuery = 1 << 20
-		var err error
-		if c.Table, err = command.Join(dataSpecs(), respserver.ConnectionSpecs(), respserver.TransactionSpecs(), respserver.ServerSpecs(),
-			[]*command.Spec{fault}); err != nil {
-			t.Fatal(err)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const secret = "swordfish"
+		fault := &command.Spec{
+			Name: "fault", Arity: -1, Group: "server",
+			Do: command.Locally(func(_ command.Conn, args [][]byte) resp.Value { panic("cannot store " + string(args[1])) }),
+		}
+		var log logBuffer
+		r := startInMemory(t, withPassword, func(c *respserver.Config) {
+			c.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+			c.CommandTimeout = 500 * time.Millisecond
+			c.Runtime.Requests.MaxQuery = 1 << 20
+			var err error
+			if c.Table, err = command.Join(dataSpecs(), respserver.ConnectionSpecs(), respserver.TransactionSpecs(), respserver.ServerSpecs(),
+				[]*command.Spec{fault}); err != nil {
+				t.Fatal(err)
+			}
+		})
+		watcher := r.dial(t)
+		watcher.want("AUTH sesame", "OK")
+		for _, lines := range [][]string{
+			{"AUTH " + secret, "AUTH " + secret + " " + secret, "HELLO 3 AUTH default " + secret, secret + " " + secret},
+			{"AUTH sesame", "SET " + secret + " " + secret, secret, "GET " + secret + " " + secret, "INCR " + secret, "CONFIG SET " + secret + " " + secret},
+			{"AUTH sesame", "MULTI", "SET " + secret + " " + secret, "WATCH " + secret},
+			{"AUTH sesame", "FAULT " + secret},
+		} {
+			p := r.dial(t)
+			p.send(lines...)
+			if strings.HasPrefix(lines[len(lines)-1], "FAULT") {
+				p.wantAll("OK")
+				p.wantClosed()
+			} else {
+				for range lines {
+					p.read()
+				}
+			}
+			for _, line := range []string{"CLIENT LIST", "INFO everything"} {
+				if got := watcher.do(line); strings.Contains(got, secret) || strings.Contains(got, "sesame") {
+					t.Errorf("%s leaks user data: %s", line, got)
+				}
+			}
+		}
+		r.node.setHold(true)
+		stuck := r.dial(t)
+		stuck.send("AUTH sesame", "SET "+secret+" "+secret)
+		stuck.wantAll("OK", inDoubt)
+		stuck.wantClosed()
+		post := r.dial(t)
+		post.sendBytes([]byte("POST /" + secret + "\r\n"))
+		post.wantClosed()
+		broken := r.dial(t)
+		broken.sendBytes([]byte("*1\r\n$x" + secret + "\r\n"))
+		broken.wantAll("!ERR Protocol error: invalid bulk length")
+		large := r.dial(t)
+		large.want("AUTH sesame", "OK")
+		large.sendBytes([]byte("*2\r\n$9\r\n" + secret + "\r\n$1048570\r\n"))
+		large.wantClosed()
+		if text := log.text(); strings.Contains(text, secret) || strings.Contains(text, "sesame") || !strings.Contains(text, "panic") {
+			t.Errorf("log: %s", text)
+		}
+		for name := range gather(t, r) {
+			if strings.Contains(name, secret) {
+				t.Errorf("metric %s", name)
+			}
 		}
 	})
-	watcher := r.dial(t)
-	watcher.want("AUTH sesame", "OK")
-	for _, lines := range [][]string{
-		{"AUTH " + secret, "AUTH " + secret + " " + secret, "HELLO 3 AUTH default " + secret, secret + " " + secret},
-		{"AUTH sesame", "SET " + secret + " " + secret, secret, "GET " + secret + " " + secret, "INCR " + secret, "CONFIG SET " + secret + " " + secret},
-		{"AUTH sesame", "MULTI", "SET " + secret + " " + secret, "WATCH " + secret},
-		{"AUTH sesame", "FAULT " + secret},
-	} {
-		p := r.dial(t)
-		p.send(lines...)
-		if strings.HasPrefix(lines[len(lines)-1], "FAULT") {
-			p.wantAll("OK")
-			p.wantClosed()
-		} else {
-			for range lines {
-				p.read()
-			}
-		}
-		for _, line := range []string{"CLIENT LIST", "INFO everything"} {
-			if got := watcher.do(line); strings.Contains(got, secret) || strings.Contains(got, "sesame") {
-				t.Errorf("%s leaks user data: %s", line, got)
-			}
-		}
-	}
-	r.node.setHold(true)
-	stuck := r.dial(t)
-	stuck.send("AUTH sesame", "SET "+secret+" "+secret)
-	stuck.wantAll("OK", inDoubt)
-	stuck.wantClosed()
-	post := r.dial(t)
-	post.sendBytes([]byte("POST /" + secret + "\r\n"))
-	post.wantClosed()
-	broken := r.dial(t)
-	broken.sendBytes([]byte("*1\r\n$x" + secret + "\r\n"))
-	broken.wantAll("!ERR Protocol error: invalid bulk length")
-	large := r.dial(t)
-	large.want("AUTH sesame", "OK")
-	large.sendBytes([]byte("*2\r\n$9\r\n" + secret + "\r\n$1048570\r\n"))
-	large.wantClosed()
-	if text := log.text(); strings.Contains(text, secret) || strings.Contains(text, "sesame") || !strings.Contains(text, "panic") {
-		t.Errorf("log: %s", text)
-	}
-	for name := range gather(t, r) {
-		if strings.Contains(name, secret) {
-			t.Errorf("metric %s", name)
-		}
-	}
 }
 
 // If the outcome of CONFIG SET is unknown, the connection is closed and later commands are not
 // executed, as with any write.
 func TestConfigSetInDoubt(t *testing.T) {
+	t.Parallel()
 	for name, answer := range map[string]func(context.Context) error{
 		"in doubt":      func(context.Context) error { return resp.ErrInDoubt },
 		"timeout":       func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
 		"wrapped error": func(context.Context) error { return fmt.Errorf("databases: %w", resp.ErrInDoubt) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := start(t, func(c *respserver.Config) {
-				c.CommandTimeout = 500 * time.Millisecond
-				c.Settings = stubSettings{c.Settings, answer}
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				r := startInMemory(t, func(c *respserver.Config) {
+					c.CommandTimeout = 500 * time.Millisecond
+					c.Settings = stubSettings{c.Settings, answer}
+				})
+				p := r.dial(t)
+				p.send("SET a 1", "CONFIG SET timeout 5", "SET a 2", "GET a")
+				p.wantAll("OK", inDoubt, readOnly, readOnly)
+				p.wantClosed()
+				r.dial(t).want("GET a", "1")
 			})
-			p := r.dial(t)
-			p.send("SET a 1", "CONFIG SET timeout 5", "SET a 2", "GET a")
-			p.wantAll("OK", inDoubt, readOnly, readOnly)
-			p.wantClosed()
-			r.dial(t).want("GET a", "1")
 		})
 	}
 }
@@ -262,6 +252,7 @@ func (d stubSettings) Set(ctx context.Context, _ []config.Setting) error { retur
 
 // WAIT still covers the connection's earlier writes after RESET.
 func TestWaitAfterReset(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.node.twoReplicas(0)
 	p := r.dial(t)

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -28,6 +29,7 @@ const (
 // pipeline needs one leadership confirmation. Its consecutive short reads share a view, and each
 // long read gets a separate view.
 func TestPipelineIsBatched(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.send("SET a 1", "GET a", "INCR a", "PING", "SELECT 1", "SET a 9", "GET a", "SELECT 0", "GET a")
@@ -47,6 +49,7 @@ func TestPipelineIsBatched(t *testing.T) {
 
 // Reads with lazy replies share a view, but do not run inline.
 func TestLazyReadsShareView(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p := w.dial(t)
 	p.send("HSET h f v", "SADD s m")
@@ -69,6 +72,7 @@ func TestLazyReadsShareView(t *testing.T) {
 
 // A read with many arguments does not run inline, where it would block the state machine.
 func TestLongReadsDoNotRunInline(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.send("SET a 1", "MGET a"+strings.Repeat(" b", 100), "SET a 2")
@@ -81,6 +85,7 @@ func TestLongReadsDoNotRunInline(t *testing.T) {
 // Replies to random pipelines match those of a map-based model, regardless of how the commands are
 // grouped.
 func TestPipelineAgreesWithModel(t *testing.T) {
+	t.Parallel()
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	p := start(t).dial(t)
@@ -132,6 +137,7 @@ func modelCommand(rnd *rand.Rand, model map[string]string) (line, reply string) 
 
 // A replica rejects writes and serves reads locally, without leadership confirmation.
 func TestReplicaReadsLocallyAndRejectsWrites(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.want("SET a 1", "OK")
@@ -147,6 +153,7 @@ func TestReplicaReadsLocallyAndRejectsWrites(t *testing.T) {
 // queued in a transaction earlier. It keeps serving reads and accepts writes again once there is
 // space.
 func TestWritesAreRejectedWithoutDiskSpace(t *testing.T) {
+	t.Parallel()
 	const misconf = "!MISCONF Not enough disk space for the Raft log. Commands that may modify the data set are disabled until space is freed. Check the node logs for details."
 	r := start(t)
 	p, q := r.dial(t), r.dial(t)
@@ -169,6 +176,7 @@ func TestWritesAreRejectedWithoutDiskSpace(t *testing.T) {
 
 // A master that cannot confirm leadership fails reads but keeps the connection open.
 func TestUnconfirmedReadsFail(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	r.node.loseTerm(errNotMaster)
@@ -179,6 +187,7 @@ func TestUnconfirmedReadsFail(t *testing.T) {
 }
 
 func TestLocalReadsAreNotConfirmed(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *respserver.Config) { c.LocalReads = true })
 	p := r.dial(t)
 	r.node.loseTerm(errNotMaster)
@@ -191,6 +200,7 @@ func TestLocalReadsAreNotConfirmed(t *testing.T) {
 
 // A loading node serves only commands that need no state.
 func TestLoadingNodeRejectsCommands(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	r.node.setRole(topology.Role{Loading: true})
@@ -204,6 +214,7 @@ func TestLoadingNodeRejectsCommands(t *testing.T) {
 // On the master, a read of an expired key is answered only after the deletion is committed. A
 // replica reports the key as missing without deleting it.
 func TestExpiredKeysAreDeletedBeforeReply(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.want("SET a 1 PX 100", "OK")
@@ -227,6 +238,7 @@ func TestExpiredKeysAreDeletedBeforeReply(t *testing.T) {
 
 // Scans of a large database run on a frozen view instead of holding the lock.
 func TestLargeScansUseFrozenView(t *testing.T) {
+	t.Parallel()
 	p := start(t).dial(t)
 	var lines []string
 	for i := range 1000 {
@@ -244,6 +256,7 @@ func TestLargeScansUseFrozenView(t *testing.T) {
 
 // A write or transaction that exceeds the entry size limit is rejected before it reaches the log.
 func TestOversizedEntriesAreRejected(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *respserver.Config) {
 		c.Runtime.MaxEntryBytes = 1000
 		c.SizeOf = func(r *command.Request) int {
@@ -272,6 +285,7 @@ func TestOversizedEntriesAreRejected(t *testing.T) {
 // After an unknown outcome nothing more is submitted. Commands already received are rejected, and
 // the connection closes.
 func TestInDoubtClosesTheConnection(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	r.node.setOutcome(command.InDoubt)
@@ -285,6 +299,7 @@ func TestInDoubtClosesTheConnection(t *testing.T) {
 
 // A definite rejection by the log leaves the connection open.
 func TestRejectedWritesKeepConnectionOpen(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	r.node.setOutcome(command.Rejected)
@@ -297,6 +312,7 @@ func TestRejectedWritesKeepConnectionOpen(t *testing.T) {
 // When the master steps down, idle connections close immediately, and busy ones after their
 // in-flight commands complete.
 func TestCloseClientsAnswersInFlightCommands(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	idle, half, busy := r.dial(t), r.dial(t), r.dial(t)
 	idle.want("PING", "PONG")
@@ -323,62 +339,76 @@ func TestCloseClientsAnswersInFlightCommands(t *testing.T) {
 
 // A command that the log never completes does not hang its connection forever.
 func TestStuckCommandsTimeOut(t *testing.T) {
+	t.Parallel()
 	short := func(c *respserver.Config) { c.CommandTimeout = 100 * time.Millisecond }
 	t.Run("write", func(t *testing.T) {
-		r := start(t, short)
-		p := r.dial(t)
-		r.node.setHold(true)
-		p.send("SET a 1", "PING")
-		r.node.awaitHeld(t)
-		p.wantAll(inDoubt, "PONG")
-		p.wantClosed()
-		r.node.release(command.InDoubt)
+		t.Parallel()
+		synctest.Test(t, func(t *testing.T) {
+			r := startInMemory(t, short)
+			p := r.dial(t)
+			r.node.setHold(true)
+			p.send("SET a 1", "PING")
+			r.node.awaitHeld(t)
+			p.wantAll(inDoubt, "PONG")
+			p.wantClosed()
+			r.node.release(command.InDoubt)
+		})
 	})
 	t.Run("read", func(t *testing.T) {
-		r := start(t, short)
-		p := r.dial(t)
-		r.node.mu.Lock()
-		r.node.mu.stuck = true
-		r.node.mu.Unlock()
-		p.send("GET a")
-		p.wantAll(masterDown)
-		p.wantClosed()
+		t.Parallel()
+		synctest.Test(t, func(t *testing.T) {
+			r := startInMemory(t, short)
+			p := r.dial(t)
+			r.node.mu.Lock()
+			r.node.mu.stuck = true
+			r.node.mu.Unlock()
+			p.send("GET a")
+			p.wantAll(masterDown)
+			p.wantClosed()
+		})
 	})
 }
 
 // If no other node can become master, a command waits for the log indefinitely, as in Redis.
 func TestSoleMasterHasNoCommandTimeout(t *testing.T) {
-	const timeout = 100 * time.Millisecond
-	r := start(t, func(c *respserver.Config) { c.CommandTimeout, c.Runtime.Timeout = timeout, 2*timeout })
-	r.node.setRole(topology.Role{Master: true, Alone: true})
-	p := r.dial(t)
-	r.node.setHold(true)
-	p.send("SET a 1")
-	r.node.awaitHeld(t)
-	r.dial(t).wantClosed() // waits for the idle timeout, which is longer than the command timeout
-	r.node.release(command.Pending)
-	p.wantAll("OK")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 100 * time.Millisecond
+		r := startInMemory(t, func(c *respserver.Config) { c.CommandTimeout, c.Runtime.Timeout = timeout, 2*timeout })
+		r.node.setRole(topology.Role{Master: true, Alone: true})
+		p := r.dial(t)
+		r.node.setHold(true)
+		p.send("SET a 1")
+		r.node.awaitHeld(t)
+		r.dial(t).wantClosed() // waits for the idle timeout, which is longer than the command timeout
+		r.node.release(command.Pending)
+		p.wantAll("OK")
+	})
 }
 
 // A command does not time out while the timeout clock is paused.
 func TestCommandsWaitWhileTimeoutsArePaused(t *testing.T) {
-	const timeout = 100 * time.Millisecond
-	var timeouts clock.Pausable
-	timeouts.Pause()
-	r := start(t, func(c *respserver.Config) {
-		c.CommandTimeout, c.Runtime.Timeout, c.Timeouts = timeout, 4*timeout, &timeouts
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 100 * time.Millisecond
+		var timeouts clock.Pausable
+		timeouts.Pause()
+		r := startInMemory(t, func(c *respserver.Config) {
+			c.CommandTimeout, c.Runtime.Timeout, c.Timeouts = timeout, 4*timeout, &timeouts
+		})
+		p := r.dial(t)
+		r.node.setHold(true)
+		p.send("SET a 1")
+		r.node.awaitHeld(t)
+		r.dial(t).wantClosed() // waits for the idle timeout, which is longer than the command timeout
+		r.node.release(command.Pending)
+		p.wantAll("OK")
 	})
-	p := r.dial(t)
-	r.node.setHold(true)
-	p.send("SET a 1")
-	r.node.awaitHeld(t)
-	r.dial(t).wantClosed() // waits for the idle timeout, which is longer than the command timeout
-	r.node.release(command.Pending)
-	p.wantAll("OK")
 }
 
 // A panic in a command handler closes only its own connection.
 func TestPanicClosesOneConnection(t *testing.T) {
+	t.Parallel()
 	fault := &command.Spec{
 		Name: "fault", Arity: 1, Group: "server",
 		Do: command.Locally(func(command.Conn, [][]byte) resp.Value { panic("broken") }),
@@ -401,6 +431,7 @@ func TestPanicClosesOneConnection(t *testing.T) {
 
 // After CloseUnanswered, earlier commands still get their replies but later ones do not.
 func TestCloseUnanswered(t *testing.T) {
+	t.Parallel()
 	bye := &command.Spec{
 		Name: "bye", Arity: 1, Group: "server",
 		Do: command.Locally(func(c command.Conn, _ [][]byte) resp.Value {

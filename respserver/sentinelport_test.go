@@ -33,6 +33,7 @@ func withPublish(t *testing.T) func(*respserver.Config) {
 // CLIENT PAUSE blocks all clients, including the caller, until it expires. Earlier replies are
 // still sent.
 func TestPauseBlocksAllConnections(t *testing.T) {
+	t.Parallel()
 	r, _ := startSentinelPort(t)
 	a, b := r.dial(t), r.dial(t)
 	const pause = 150 * time.Millisecond
@@ -50,6 +51,7 @@ func TestPauseBlocksAllConnections(t *testing.T) {
 // CLIENT PAUSE WRITE blocks may-replicate commands until CLIENT UNPAUSE is sent. A shorter pause
 // does not override a longer one.
 func TestUnpauseLiftsWritePause(t *testing.T) {
+	t.Parallel()
 	r, _ := startSentinelPort(t, withPublish(t))
 	a, b := r.dial(t), r.dial(t)
 	a.want("CLIENT PAUSE 3600000 WRITE", "OK")
@@ -68,6 +70,7 @@ func TestUnpauseLiftsWritePause(t *testing.T) {
 
 // A paused connection can be closed by the client or the server, and its command is not executed.
 func TestPausedConnectionsCanBeClosed(t *testing.T) {
+	t.Parallel()
 	r, _ := startSentinelPort(t)
 	admin, paused, gone := r.dial(t), r.dial(t), r.dial(t)
 	admin.send("CLIENT PAUSE 3600000")
@@ -103,6 +106,7 @@ func (l remoteListener) Accept() (net.Conn, error) {
 // P7: An unauthenticated remote client cannot stop the node, disrupt other clients or list them. An
 // authenticated client can.
 func TestUntrustedClientsCannotStopOrPause(t *testing.T) {
+	t.Parallel()
 	n := newFakeNode()
 	change := func(c *respserver.Config) { c.Shutdown = baseConfig(n).Shutdown }
 	r, _ := startSentinelPort(t, change)
@@ -140,17 +144,19 @@ func TestUntrustedClientsCannotStopOrPause(t *testing.T) {
 // P7: Any client can enable tracking on the Sentinel port, although the port has no keys. Tracking
 // memory on that port is limited to PendingBudget.
 func TestSentinelPortLimitsTrackingMemory(t *testing.T) {
+	t.Parallel()
 	r, _ := startSentinelPort(t, func(c *respserver.Config) { c.PendingBudget = 64 << 10 })
-	var lines []string
+	var request []byte
 	for i := range 400 {
-		lines = append(lines, fmt.Sprintf("CLIENT TRACKING ON BCAST PREFIX %0400d", i))
+		request = append(request, encode(fmt.Sprintf("CLIENT TRACKING ON BCAST PREFIX %0400d", i))...)
 	}
-	r.dial(t).send(lines...)
-	eventually(t, "the connection is closed", func() bool { return r.Stats().Connected == 0 })
+	flood(t, r, 1, request)
+	eventually(t, "the connection is closed", func() bool { st := r.Stats(); return st.Closed.TooSlow > 0 && st.Connected == 0 })
 }
 
 // As in Redis, ACL commands show the password hash, if there is one, only to authenticated clients.
 func TestACLShowsTheOnlyUser(t *testing.T) {
+	t.Parallel()
 	r, _ := startSentinelPort(t, withPassword)
 	p := r.dial(t)
 	p.want("ACL LIST", noAuth)
@@ -176,6 +182,7 @@ func TestACLShowsTheOnlyUser(t *testing.T) {
 // INFO lists the same fields as Redis Sentinel, in the same order, except for the compiler fields.
 // Holdfast's own fields come last.
 func TestSentinelInfoFieldOrder(t *testing.T) {
+	t.Parallel()
 	r, _ := startSentinelPort(t)
 	text := r.dial(t).do("INFO")
 	var order []string
@@ -212,6 +219,7 @@ func TestSentinelInfoFieldOrder(t *testing.T) {
 // Proxy health checks end with QUIT, so the Sentinel port answers it before closing the connection,
 // even if the client has not authenticated.
 func TestSentinelPortAnswersQuit(t *testing.T) {
+	t.Parallel()
 	r, _ := startSentinelPort(t, func(c *respserver.Config) { c.Runtime.Users = respserver.PortUsers("secret") })
 	p := r.dial(t)
 	p.sendBytes([]byte("QUIT\r\nPING\r\n"))

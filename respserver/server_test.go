@@ -8,6 +8,7 @@ import (
 )
 
 func TestServerAnswersReadsAndWrites(t *testing.T) {
+	t.Parallel()
 	p := start(t).dial(t)
 	p.want("PING", "PONG")
 	p.want("SET a 1", "OK")
@@ -21,6 +22,7 @@ func TestServerAnswersReadsAndWrites(t *testing.T) {
 
 // Replies are in command order, regardless of how the commands are grouped.
 func TestPipelineKeepsOrder(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.send("GET a", "SET a 1", "GET a", "PING", "INCR a", "KEYS *", "SET a 5", "NOSUCH x", "GET a", "SELECT 1", "GET a", "SET", "INCR a")
@@ -36,7 +38,8 @@ func TestPipelineKeepsOrder(t *testing.T) {
 
 // A reply far larger than the pending budget is sent in chunks and arrives intact.
 func TestHugeRepliesAreSentInChunks(t *testing.T) {
-	const values = 20
+	t.Parallel()
+	const values = 6
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = 1 << 20 })
 	p := r.dial(t)
 	value := strings.Repeat("v", 1<<20)

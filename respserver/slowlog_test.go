@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
@@ -47,6 +48,7 @@ func slowCommands(p *peer, own bool) (lines []string) {
 // If shown-arguments is set to "all", SLOWLOG records the same commands and arguments as
 // redis-server. Both omit passwords.
 func TestSlowLogEntriesMatchRedis(t *testing.T) {
+	t.Parallel()
 	redis := testkit.StartRedis(t, "--slowlog-log-slower-than", "0", "--slowlog-max-len", "1000")
 	w := startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.Arguments, w.SlowMaxLen = config.ArgumentsAll, 1000 }))
 	long := strings.Repeat("x", 200)
@@ -71,7 +73,9 @@ func TestSlowLogEntriesMatchRedis(t *testing.T) {
 
 // The replies to SLOWLOG, LATENCY and MONITOR match those of redis-server.
 func TestSlowLogRepliesMatchRedis(t *testing.T) {
-	redis, w := testkit.StartRedis(t), startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.SlowerThan = time.Hour }))
+	t.Parallel()
+	redis := testkit.StartRedis(t, "--slowlog-log-slower-than", "3600000000")
+	w := startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.SlowerThan = time.Hour }))
 	for _, line := range []string{
 		"SLOWLOG", "SLOWLOG GET", "SLOWLOG GET 1", "SLOWLOG GET -1", "SLOWLOG GET -2", "SLOWLOG GET x", "SLOWLOG GET 1 2", "SLOWLOG LEN", "SLOWLOG LEN x", "SLOWLOG RESET",
 		"SLOWLOG WHAT", "LATENCY", "LATENCY LATEST", "LATENCY LATEST x", "LATENCY HISTORY", "LATENCY HISTORY command", "LATENCY RESET", "LATENCY RESET command other",
@@ -97,6 +101,7 @@ var monitorLine = regexp.MustCompile(`^\d+\.\d{6} \[(\d+ )[^\]]*\] (.*)$`)
 
 // MONITOR reports the same commands as redis-server, in the same format and order.
 func TestMonitorOutputMatchesRedis(t *testing.T) {
+	t.Parallel()
 	redis := testkit.StartRedis(t)
 	w := startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.Arguments = config.ArgumentsAll }))
 	play := func(addr string) (lines []string) {
@@ -128,6 +133,7 @@ func TestMonitorOutputMatchesRedis(t *testing.T) {
 // By default, SLOWLOG and MONITOR redact values, key suffixes and other potentially sensitive
 // arguments. Command names, options and counts are shown.
 func TestSensitiveArgumentsAreRedacted(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t, withDiagnostics(func(*config.Monitoring) {}))
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")
@@ -167,44 +173,47 @@ func TestSensitiveArgumentsAreRedacted(t *testing.T) {
 
 // A slow log entry splits the command's time into waiting and running.
 func TestSlowLogIncludesTimeBreakdown(t *testing.T) {
-	const threshold = 20 * time.Millisecond
-	w := startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.SlowerThan, w.Threshold = threshold, threshold }),
-		func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Runtime.DebugCommand = "yes" })
-	p := w.dial(t)
-	last := func() (line string) {
-		entries := slowCommands(p, false)
-		if len(entries) == 0 {
-			return "nothing"
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const threshold = 20 * time.Millisecond
+		w := startFullStackOn(t, newMemoryListener(), withDiagnostics(func(w *config.Monitoring) { w.SlowerThan, w.Threshold = threshold, threshold }),
+			func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Runtime.DebugCommand = "yes" })
+		p := w.dial(t)
+		last := func() (line string) {
+			entries := slowCommands(p, false)
+			if len(entries) == 0 {
+				return "nothing"
+			}
+			return entries[len(entries)-1]
 		}
-		return entries[len(entries)-1]
-	}
-	w.loop.Hold()
-	started := time.Now()
-	p.send("SET a 1", "SET b 2")
-	w.awaitHeld(t, 1)
-	eventually(t, "time passes", func() bool { return time.Since(started) > 2*threshold })
-	w.loop.Release()
-	p.wantAll("OK", "OK")
-	if got := last(); !regexp.MustCompile(`^\[SET a \(1 bytes\) \(log \d{5,} us, running \d{1,4} us\)\]`).MatchString(got) {
-		t.Errorf("wrong breakdown for a write that waited for the log: %s", got)
-	}
-	p.want("DEBUG SLEEP 0.03", "OK")
-	if got := last(); !regexp.MustCompile(`^\[DEBUG SLEEP \(4 bytes\) \(running \d{5,} us\)\]`).MatchString(got) {
-		t.Errorf("wrong breakdown for a long-running command: %s", got)
-	}
-	if got := p.do("LATENCY LATEST"); !strings.Contains(got, "[command :") {
-		t.Errorf("LATENCY LATEST returned %s", got)
-	}
-	for _, command := range []string{"LATENCY HISTORY command", "LATENCY GRAPH command", "LATENCY DOCTOR"} {
-		if got := p.do(command); len(got) < 5 {
-			t.Errorf("%s returned %q", command, got)
+		w.loop.Hold()
+		p.send("SET a 1", "SET b 2")
+		w.awaitHeld(t, 1)
+		<-time.After(2 * threshold)
+		w.loop.Release()
+		p.wantAll("OK", "OK")
+		if got := last(); !regexp.MustCompile(`^\[SET a \(1 bytes\) \(log \d{5,} us, running \d{1,4} us\)\]`).MatchString(got) {
+			t.Errorf("wrong breakdown for a write that waited for the log: %s", got)
 		}
-	}
+		p.want("DEBUG SLEEP 0.03", "OK")
+		if got := last(); !regexp.MustCompile(`^\[DEBUG SLEEP \(4 bytes\) \(running \d{5,} us\)\]`).MatchString(got) {
+			t.Errorf("wrong breakdown for a long-running command: %s", got)
+		}
+		if got := p.do("LATENCY LATEST"); !strings.Contains(got, "[command :") {
+			t.Errorf("LATENCY LATEST returned %s", got)
+		}
+		for _, command := range []string{"LATENCY HISTORY command", "LATENCY GRAPH command", "LATENCY DOCTOR"} {
+			if got := p.do(command); len(got) < 5 {
+				t.Errorf("%s returned %q", command, got)
+			}
+		}
+	})
 }
 
 // A monitoring client that does not read its output is disconnected without affecting other
 // clients.
 func TestSlowMonitorsAreClosed(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.Arguments = config.ArgumentsAll }),
 		func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Runtime.PubSubOutput.Hard = 1 << 20 })
 	m, p := w.dial(t), w.dial(t)
@@ -222,6 +231,7 @@ func TestSlowMonitorsAreClosed(t *testing.T) {
 // MONITOR reports only the first few hundred commands that a script calls, because writes are
 // blocked while they are being formatted.
 func TestMonitorShowsTheFirstCommandsOfAScript(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t, withDiagnostics(func(*config.Monitoring) {}))
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")
@@ -237,6 +247,7 @@ func TestMonitorShowsTheFirstCommandsOfAScript(t *testing.T) {
 
 // CLIENT LIST shows a flag for monitoring clients, and RESET exits MONITOR mode.
 func TestResetStopsMonitor(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t, withDiagnostics(func(*config.Monitoring) {}))
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")

@@ -26,6 +26,7 @@ func flushBytes(t *testing.T, c *client, n int) {
 
 // A slow client is counted once, no matter how long its goroutine takes to exit.
 func TestSlowClientIsCountedOnce(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		serverEnd, _ := net.Pipe()
 		s := New(Config{Table: new(command.Table), WriteTimeout: time.Second})
@@ -46,6 +47,7 @@ func TestSlowClientIsCountedOnce(t *testing.T) {
 // A client is not idle while it reads a long reply, even if that takes longer than the idle
 // timeout.
 func TestReadingIsNotIdling(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		serverEnd, clientEnd := net.Pipe()
 		s := New(Config{Table: new(command.Table)})

@@ -75,6 +75,7 @@ func onWrappedConnections(t *testing.T, test func(r *testServer, p *peer)) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			r := start(t)
 			ln, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 			if err != nil {
@@ -95,6 +96,7 @@ func onWrappedConnections(t *testing.T, test func(r *testServer, p *peer)) {
 // P8: Commands buffered inside a wrapper are answered before a drain or the idle timeout closes the
 // connection.
 func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
+	t.Parallel()
 	onWrappedConnections(t, func(r *testServer, p *peer) {
 		r.node.setHold(true)
 		p.send("SET a 1")
@@ -108,6 +110,7 @@ func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
 		runtime.Timeout = time.Millisecond
 		r.Reconfigure(runtime)
 		idle.wantClosed() // shows that the idle timeout has been checked for both clients
+		r.Reconfigure(baseConfig(r.node).Runtime)
 		r.StartDrain()
 		r.node.setHold(false)
 		r.node.release(command.Replied)
@@ -119,6 +122,7 @@ func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
 // A disconnect unblocks a command even if the wrapper and the kernel hold more input than fits in
 // the read-ahead buffer.
 func TestDisconnectIsDetectedThroughWrapper(t *testing.T) {
+	t.Parallel()
 	if !detectsHangUpBehindData {
 		t.Skip("requires POLLRDHUP")
 	}

@@ -72,6 +72,7 @@ func states() map[string]connState {
 // In every connection state and for every way of closing, in-flight commands are answered, later
 // ones are not executed, and the connection is cleaned up promptly.
 func TestConnectionsCloseInEveryState(t *testing.T) {
+	t.Parallel()
 	closers := map[string]func(r *testServer, other *peer, id string){
 		"CLIENT KILL ID": func(_ *testServer, other *peer, id string) { other.want("CLIENT KILL ID "+id, ":1") },
 		"CLIENT KILL TYPE": func(_ *testServer, other *peer, _ string) {
@@ -84,6 +85,7 @@ func TestConnectionsCloseInEveryState(t *testing.T) {
 	for what, s := range states() {
 		for clientID, closes := range closers {
 			t.Run(what+"/"+clientID, func(t *testing.T) {
+				t.Parallel()
 				r := start(t)
 				if s.setUp != nil {
 					s.setUp(r)
@@ -120,6 +122,7 @@ func TestConnectionsCloseInEveryState(t *testing.T) {
 
 // Repeated CLIENT UNBLOCK calls do not change the order or number of a client's replies.
 func TestWakingKeepsRepliesInOrder(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.node.twoReplicas(0)
 	p, waker := r.dial(t), r.dial(t)
@@ -154,6 +157,7 @@ func TestWakingKeepsRepliesInOrder(t *testing.T) {
 // A closed connection frees its slot, whatever its state. Lowering maxclients does not disconnect
 // existing clients.
 func TestClosedConnectionsFreeTheirSlots(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *respserver.Config) { c.Runtime.MaxClients = 3 })
 	r.node.twoReplicas(0)
 	for range 5 {

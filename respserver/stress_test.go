@@ -42,6 +42,7 @@ func countReplies(p *peer, key string, depth int) (answered int) {
 
 // CloseClients loses no replies: a command is answered if and only if it was executed.
 func TestCloseClientsLosesNoReplies(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	const clients = 8
 	for round := range 5 {
@@ -69,6 +70,7 @@ func key(round, i int) string { return fmt.Sprintf("k%d-%d", round, i) }
 
 // Clients connect and disconnect concurrently with CLIENT LIST and CLIENT KILL.
 func TestConnectionChurn(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
@@ -104,6 +106,7 @@ func TestConnectionChurn(t *testing.T) {
 
 // A connection without a file descriptor can receive large replies.
 func TestConnectionWithoutDescriptor(t *testing.T) {
+	t.Parallel()
 	_, srv, dial := serveMemory(t)
 	p := dial("127.0.0.1:1")
 	value := strings.Repeat("v", 300<<10)
@@ -118,6 +121,7 @@ func TestConnectionWithoutDescriptor(t *testing.T) {
 
 // New request limits also apply to existing connections.
 func TestReconfigureChangesRequestLimits(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.want("SET a "+strings.Repeat("v", 200), "OK")
@@ -130,7 +134,8 @@ func TestReconfigureChangesRequestLimits(t *testing.T) {
 
 // Connections stay open as long as the server has at least one listener.
 func TestSeveralListeners(t *testing.T) {
-	l, srv, dial := serveMemory(t)
+	t.Parallel()
+	_, srv, dial := serveMemory(t)
 	var lc net.ListenConfig
 	ln, err := lc.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -138,7 +143,7 @@ func TestSeveralListeners(t *testing.T) {
 	}
 	second := make(chan error, 1)
 	go func() { second <- srv.Serve(t.Context(), ln) }()
-	p := (&testServer{addr: ln.Addr().String()}).dial(t)
+	p := dialPeer(t, ln.Addr().String())
 	p.want("SET a 1", "OK")
 	dial("127.0.0.1:1").want("GET a", "1")
 	_ = ln.Close()
@@ -149,36 +154,6 @@ func TestSeveralListeners(t *testing.T) {
 	if srv.Stats().Connected != 2 {
 		t.Errorf("%+v", srv.Stats())
 	}
-	_ = l
-}
-
-// Unix socket clients are served normally and count as local.
-func TestUnixSocket(t *testing.T) {
-	n := newFakeNode()
-	cfg := baseConfig(n)
-	cfg.Table = dataTable(t)
-	cfg.Runtime.Protected = true
-	var lc net.ListenConfig
-	path := t.TempDir() + "/s"
-	ln, err := lc.Listen(t.Context(), "unix", path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv := respserver.New(cfg)
-	done := make(chan error, 1)
-	go func() { done <- srv.Serve(t.Context(), ln) }()
-	conn, err := (&net.Dialer{}).DialContext(t.Context(), "unix", path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &peer{tb: t, conn: conn}
-	p.want("SET a 1", "OK")
-	if list := p.do("CLIENT LIST"); !strings.Contains(list, " laddr="+path+":0 ") {
-		t.Errorf("CLIENT LIST: %s", list)
-	}
-	_ = conn.Close()
-	_ = ln.Close()
-	<-done
 }
 
 // FuzzConnection checks that no input makes a connection panic, hang or leak.
@@ -232,6 +207,7 @@ func FuzzConnection(f *testing.F) {
 // A Serve call may start while the previous one is stopping, which happens when a node is stopped
 // right after startup.
 func TestServeMayStartWhileStopping(t *testing.T) {
+	t.Parallel()
 	cfg := baseConfig(newFakeNode())
 	cfg.Table = dataTable(t)
 	srv := respserver.New(cfg)

@@ -4,35 +4,38 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"net"
+	"strings"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
 
-// transport makes test servers and clients use TLS if its fields are set.
-type transport struct{ server, client *tls.Config }
+// tlsConfigs is set by TestClientsWithTLSAreServedTheSame before its subtests start.
+var tlsConfigs struct{ server, client *tls.Config }
 
-// testTransport is used by all tests.
-var testTransport transport
+// usesTLS reports whether the test's servers and clients use TLS.
+func usesTLS(tb testing.TB) bool { return strings.HasPrefix(tb.Name(), "TestClientsWithTLS") }
 
-func (s *transport) listen(l net.Listener) net.Listener {
-	if s.server == nil {
+func withTransport(tb testing.TB, l net.Listener) net.Listener {
+	if !usesTLS(tb) {
 		return l
 	}
-	return listen.NewTLS(l, func() *tls.Config { return s.server }, listen.NewHandshakes(listen.MaxHandshakes), slog.New(slog.DiscardHandler))
+	return listen.NewTLS(l, func() *tls.Config { return tlsConfigs.server }, listen.NewHandshakes(listen.MaxHandshakes), slog.New(slog.DiscardHandler))
 }
 
-func (s *transport) wrap(tb testing.TB, conn net.Conn) net.Conn {
+// dialTLS returns once the server has accepted the connection. Handshakes may finish in any order,
+// but tests rely on clients being accepted in the order in which they dial.
+func (r *testServer) dialTLS(tb testing.TB) *peer {
 	tb.Helper()
-	if s.client == nil {
-		return conn
-	}
-	secure := tls.Client(conn, s.client)
+	before, p := r.Stats().Received, dialPeer(tb, r.addr)
+	secure := tls.Client(p.conn, tlsConfigs.client)
 	if err := secure.HandshakeContext(tb.Context()); err != nil {
 		tb.Fatal(err)
 	}
-	return secure
+	eventually(tb, "the connection is accepted", func() bool { return r.Stats().Received > before })
+	p.conn = secure
+	return p
 }
 
 // closeWrite shuts down the client's write side, at both the TLS and TCP layers.
@@ -45,23 +48,17 @@ func (p *peer) closeWrite() {
 	_ = conn.(*net.TCPConn).CloseWrite()
 }
 
-// useTLS enables TLS for the rest of the test.
-func useTLS(t *testing.T) {
-	t.Helper()
+// P8: Draining, tracking, slow clients, pipelining and half-closed connections work the same over
+// TLS.
+func TestClientsWithTLSAreServedTheSame(t *testing.T) {
+	t.Parallel()
 	ca := authority.New(t)
 	pair, err := tls.X509KeyPair(ca.Issue(t, authority.CertSpec{Names: []string{"127.0.0.1"}}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	testTransport.server = &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
-	testTransport.client = ca.Client(t)
-	t.Cleanup(func() { testTransport.server, testTransport.client = nil, nil })
-}
-
-// P8: Draining, tracking, slow clients, pipelining and half-closed connections work the same over
-// TLS.
-func TestClientsWithTLSAreServedTheSame(t *testing.T) {
-	useTLS(t)
+	tlsConfigs.server = &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
+	tlsConfigs.client = ca.Client(t)
 	for name, test := range map[string]func(t *testing.T){
 		"answers":            TestServerAnswersReadsAndWrites,
 		"order":              TestPipelineKeepsOrder,

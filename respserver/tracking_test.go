@@ -25,6 +25,7 @@ func (r *testServer) dialRESP3(tb testing.TB) *peer {
 // If a change is applied while a reader's pipeline is in flight, the invalidation follows the
 // pipeline's replies, whether or not they reflect the change.
 func TestInvalidationsFollowTheReply(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	a, b := w.dialRESP3(t), w.dial(t)
 	b.want("MSET k 1 other 1", "OK")
@@ -43,6 +44,7 @@ func TestInvalidationsFollowTheReply(t *testing.T) {
 // runs through the log, as a read or in a transaction. Redis 7.0 tracks the declared keys; later
 // versions track the keys actually read.
 func TestKeysReadByScriptsAreInvalidated(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	a, b := w.dialRESP3(t), w.dial(t)
 	b.want("SET k 1", "OK")
@@ -67,6 +69,7 @@ func TestKeysReadByScriptsAreInvalidated(t *testing.T) {
 // A queued invalidation is sent before the replies to the next pipeline. So if a client learns of a
 // change from another client, it receives the invalidation before its own next reply.
 func TestAcknowledgedChangesAreInvalidated(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	a, b := w.dialRESP3(t), w.dial(t)
 	a.want("CLIENT TRACKING ON", "OK")
@@ -82,6 +85,7 @@ func TestAcknowledgedChangesAreInvalidated(t *testing.T) {
 // If the redirect target disconnects, the tracking client is notified on the next change, and
 // CLIENT reports the broken redirection.
 func TestBrokenRedirection(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	a, b, target := w.dialRESP3(t), w.dial(t), w.dial(t)
 	id := strings.TrimPrefix(target.do("CLIENT ID"), ":")
@@ -105,6 +109,7 @@ func TestBrokenRedirection(t *testing.T) {
 
 // A blocked client still receives invalidations.
 func TestBlockedClientsReceiveInvalidations(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	a, b := w.dialRESP3(t), w.dial(t)
 	a.want("CLIENT TRACKING ON", "OK")
@@ -133,8 +138,10 @@ func blockedClientID(_, asking *peer) string {
 // A client that does not read its invalidations is disconnected when it exceeds the pubsub output
 // limit. It does not block the writing client.
 func TestSlowTrackingClientIsClosed(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
 		c.Runtime.PubSubOutput = clientconn.OutputLimit{Hard: 64 << 10}
+		c.PendingBudget = 1 << 20 // stalls the output, so that invalidations queue up
 	})
 	a, b := w.dialRESP3(t), w.dial(t)
 	a.want("CLIENT TRACKING ON BCAST", "OK")
@@ -149,6 +156,7 @@ func TestSlowTrackingClientIsClosed(t *testing.T) {
 // CloseTracking, which runs after a snapshot restore, closes only the connections that expect
 // change notifications.
 func TestCloseTrackingClosesOnlyListeners(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	tracks, subscribed, target, redirects, plain := w.dialRESP3(t), w.dial(t), w.dial(t), w.dial(t), w.dial(t)
 	tracks.want("CLIENT TRACKING ON", "OK")
@@ -164,6 +172,7 @@ func TestCloseTrackingClosesOnlyListeners(t *testing.T) {
 
 // Tracking clients appear in the statistics. Tracking stops on RESET and on disconnect.
 func TestTrackingStopsOnResetAndDisconnect(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	a, b := w.dialRESP3(t), w.dialRESP3(t)
 	a.want("CLIENT TRACKING ON", "OK")
@@ -186,6 +195,7 @@ func TestTrackingStopsOnResetAndDisconnect(t *testing.T) {
 
 // Broadcast prefixes are limited in length and number.
 func TestPrefixesAreBounded(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	a := w.dialRESP3(t)
 	a.want("CLIENT TRACKING ON BCAST PREFIX "+strings.Repeat("x", 513), "!"+string(resp.ErrPrefixTooLong))
@@ -201,6 +211,7 @@ func TestPrefixesAreBounded(t *testing.T) {
 // Inside a transaction, CLIENT TRACKING is executed last, although it applies to the commands
 // queued after it. The keys read by those commands are therefore invalidated immediately.
 func TestTrackingSwitchedOnInATransaction(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	a := w.dialRESP3(t)
 	for _, option := range []string{"", " BCAST"} {
@@ -303,6 +314,7 @@ func (r *cachingClient) runPipeline() {
 // In every tracking mode, once the writers have finished and a client has completed one more round
 // trip, its cache holds only current values.
 func TestCachesAreNeverStale(t *testing.T) {
+	t.Parallel()
 	const turns = 40
 	rounds := 15
 	if testing.Short() {
@@ -406,6 +418,7 @@ func randomWrites(p *peer, rnd *rand.Rand) {
 // A forwarding node serves a tracking client's reads locally after a read barrier, even between
 // writes. It never forwards them.
 func TestTrackedReadsAreNotForwarded(t *testing.T) {
+	t.Parallel()
 	r := start(t, withForwarding(fakeForwarder{}))
 	a, plain := r.dialRESP3(t), r.dialRESP3(t)
 	a.want("CLIENT TRACKING ON", "OK")

@@ -43,6 +43,7 @@ func serveUnix(t *testing.T, r *testServer) (path string, dial func() *peer) {
 // Unix socket clients count as local for protected mode and enable-debug-command. CLIENT LIST and
 // CLIENT KILL identify them by the socket path.
 func TestUnixSocketClients(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *respserver.Config) { c.Runtime.Protected, c.Runtime.DebugCommand = true, "local" })
 	path, dial := serveUnix(t, r)
 	p, other := dial(), r.dial(t)
@@ -64,6 +65,7 @@ func TestUnixSocketClients(t *testing.T) {
 // The server notices when a blocked Unix socket client disconnects, even if the EOF follows more
 // input than the read-ahead buffer holds.
 func TestBlockedUnixClientDisconnect(t *testing.T) {
+	t.Parallel()
 	if !detectsHangUpBehindData {
 		t.Skip("requires POLLRDHUP")
 	}
@@ -85,6 +87,7 @@ func TestBlockedUnixClientDisconnect(t *testing.T) {
 
 // After a long period without clients, the next client's idle time is measured from its arrival.
 func TestIdleTimeoutAfterQuietPeriod(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 5 * time.Second
 		_, srv, dial := serveMemory(t, func(c *respserver.Config) { c.Runtime.Timeout = limit })

@@ -9,6 +9,7 @@ import (
 // If the keyspace is unloaded for a snapshot after a pipeline has passed the LOADING check, its
 // reads must not report keys as missing. The fake node's role stays unchanged to model that race.
 func TestReadsOfAnUnloadedStoreAnswerLoading(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	p.want("SET k v", "OK")

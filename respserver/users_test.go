@@ -25,6 +25,7 @@ const wrongPass = "!WRONGPASS invalid username-password pair or user is disabled
 
 // The server passes the ACL test script, which is also run against redis-server.
 func TestACLScript(t *testing.T) {
+	t.Parallel()
 	s, err := script.Parse("../integration/testdata/acl.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -43,6 +44,7 @@ func TestACLScript(t *testing.T) {
 // P7: Once an ACL change is acknowledged, subscribers receive no messages that the new rules
 // forbid. Subscribers that still have permission stay connected.
 func TestRevokedSubscribersAreClosed(t *testing.T) {
+	t.Parallel()
 	hub := pubsub.NewHub(pubsub.Limits{})
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Hub = hub })
 	admin := w.dial(t)
@@ -71,6 +73,7 @@ func TestRevokedSubscribersAreClosed(t *testing.T) {
 
 // P7: Only unrestricted users can redirect invalidations to another user's connection.
 func TestRedirectIsLimitedToSameUser(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	admin, p, same := w.dial(t), w.dial(t), w.dial(t)
 	admin.want("ACL SETUSER shop on >pw +@all ~session:*", "OK")
@@ -85,6 +88,7 @@ func TestRedirectIsLimitedToSameUser(t *testing.T) {
 // P7: CLIENT TRACKING BCAST reveals key names, which may be tokens. Broadcasting is therefore
 // limited to the user's key patterns and stops when they are revoked.
 func TestBroadcastTrackingRespectsKeyPatterns(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	admin := w.dial(t)
 	admin.want("ACL SETUSER shop on >pw +@all ~session:* %R~cart* ~a?c*", "OK")
@@ -111,6 +115,7 @@ func TestBroadcastTrackingRespectsKeyPatterns(t *testing.T) {
 // P7: Key enumeration is limited to the user's key patterns in views, transactions and frozen
 // views.
 func TestKeyEnumerationRespectsKeyPatterns(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	admin := w.dial(t)
 	admin.want("ACL SETUSER shop on >pw +@all ~shop:* (%R~cart:* +get)", "OK")
@@ -148,6 +153,7 @@ func TestKeyEnumerationRespectsKeyPatterns(t *testing.T) {
 // Failed logins are delayed with backoff. Authenticated clients and valid logins from the same
 // address are not delayed.
 func TestFailedLoginDelaysOnlyItsConnection(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, srv, dial := serveMemory(t, withPassword)
 		started := time.Now()
@@ -246,6 +252,7 @@ func (c *swappableUsers) Users() *acl.Users { return c.Load() }
 // P7: A starting node uses its configured users until it has loaded the cluster's users. A login
 // from that period stays valid only if the cluster has the same user and password.
 func TestLoginsAreCheckedWhenTheClustersUsersAreKnown(t *testing.T) {
+	t.Parallel()
 	interim, secret := respserver.PortUsers("").Interim(), respserver.PortUsers("secret")
 	users := new(swappableUsers)
 	users.Store(interim)
@@ -269,6 +276,7 @@ func TestLoginsAreCheckedWhenTheClustersUsersAreKnown(t *testing.T) {
 // P7: A node's user set is stale while the node is starting or partitioned from the master. A login
 // with an outdated password is revoked once the node catches up. Valid logins persist, as in Redis.
 func TestLoginWithStalePasswordIsRevoked(t *testing.T) {
+	t.Parallel()
 	for _, role := range []topology.Role{{Loading: true}, {}} {
 		users := new(swappableUsers)
 		users.Store(respserver.PortUsers("old"))
@@ -290,6 +298,7 @@ func TestLoginWithStalePasswordIsRevoked(t *testing.T) {
 
 // P7: If a user is deleted and recreated with the same name, existing logins do not carry over.
 func TestRecreatedUserDoesNotInheritLogins(t *testing.T) {
+	t.Parallel()
 	// With the fake clock, no tick runs between the changes and the next command.
 	synctest.Test(t, func(t *testing.T) {
 		users := new(swappableUsers)

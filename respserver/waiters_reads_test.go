@@ -22,6 +22,7 @@ const (
 
 // An entry wakes every blocked XREAD, and the first blocked consumer of each group.
 func TestBlockedStreamReadsMatchRedis(t *testing.T) {
+	t.Parallel()
 	compareBlocking(t, testkit.StartRedis(t), []blockingCase{
 		{[]string{readNew, readNew}, []string{"XADD k 1 f v"}},
 		{[]string{"!XADD k 1 f v", readNew}, []string{"XADD k 2 f w"}},
@@ -53,6 +54,7 @@ var groupRemovals = [][]string{
 
 // A blocked consumer gets an error when its group ceases to exist.
 func TestBlockedConsumerLosesItsGroup(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	for _, commands := range groupRemovals {
 		seen := (&blockingCase{[]string{createGroup, readAsAlice}, commands}).run(t, w.addr, "2")
@@ -65,6 +67,7 @@ func TestBlockedConsumerLosesItsGroup(t *testing.T) {
 // Redis 7.2 executes a woken command again, so its errors and replies for several streams differ
 // from those of 7.0.
 func TestBlockedStreamReadsMatchNewerServers(t *testing.T) {
+	t.Parallel()
 	addToBoth := []string{"MULTI", "XADD k 1 f v", "XADD j 1 f v", "EXEC"}
 	cases := []blockingCase{
 		{[]string{createGroup, readAsAlice}, []string{"SET k v"}},
@@ -81,6 +84,7 @@ func TestBlockedStreamReadsMatchNewerServers(t *testing.T) {
 // A blocked XREAD returns on timeout, delays the client's later commands, and writes nothing to the
 // log.
 func TestBlockedReadIsLocal(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	p.want("XREAD BLOCK 10 STREAMS k $", "null[]")
@@ -113,6 +117,7 @@ func (b *hookedBarrier) Confirm(context.Context) error {
 // A read that is woken but finds nothing stays blocked while it is repeated: it is listed as
 // blocked, and CLIENT UNBLOCK ends it.
 func TestReadStaysBlockedWhileItIsRepeated(t *testing.T) {
+	t.Parallel()
 	var barrier hookedBarrier
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.ReadBarrier = &barrier })
 	p, q := w.dial(t), w.dial(t)
@@ -136,6 +141,7 @@ func TestReadStaysBlockedWhileItIsRepeated(t *testing.T) {
 
 // P7: A blocked XREAD checks permissions again before it returns entries.
 func TestBlockedReadChecksPermissionAgain(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	q.want("ACL SETUSER app on nopass ~k +@all", "OK")
@@ -150,6 +156,7 @@ func TestBlockedReadChecksPermissionAgain(t *testing.T) {
 
 // A reader that blocks repeatedly while entries are being added sees each entry once.
 func TestBlockedReadMissesNoEntry(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	for i := range 500 {
@@ -162,6 +169,7 @@ func TestBlockedReadMissesNoEntry(t *testing.T) {
 // P7: The memory of blocked reads is bounded. Large reads still return the data that is available,
 // and do not lock out small ones.
 func TestBlockedReadsShareAMemoryBudget(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	const keys = 60_000

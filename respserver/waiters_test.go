@@ -29,6 +29,7 @@ type blockingCase struct {
 // As in redis-server, blocked clients are served in FIFO order, and never in the middle of a
 // transaction.
 func TestBlockingCommandsMatchRedis(t *testing.T) {
+	t.Parallel()
 	cases := []blockingCase{
 		{[]string{"BLPOP k 0"}, []string{"RPUSH k a b"}},
 		{[]string{"BLPOP k 0", "BRPOP k 0", "BLPOP k 0"}, []string{"RPUSH k a b c d"}},
@@ -117,6 +118,7 @@ func (s *blockingCase) run(t *testing.T, addr, proto string) (seen []string) {
 
 // A blocking command returns on timeout or CLIENT UNBLOCK. The client's later commands wait for it.
 func TestBlockingCommandTimeoutAndUnblock(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	q.want("CLIENT ID", ":2")
@@ -146,6 +148,7 @@ func TestBlockingCommandTimeoutAndUnblock(t *testing.T) {
 
 // A blocked client uses no more goroutines than an idle one.
 func TestBlockedClientNeedsNoExtraGoroutine(t *testing.T) {
+	// Not parallel, because the test measures the whole process.
 	w := startFullStack(t)
 	const clients = 50
 	var all []*peer
@@ -163,6 +166,7 @@ func TestBlockedClientNeedsNoExtraGoroutine(t *testing.T) {
 
 // A disconnected client's waiter is removed and consumes no element.
 func TestDisconnectedWaiterConsumesNothing(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	q := w.dial(t)
 	for _, extra := range []int{0, 100, 100_000} { // bytes sent after the command
@@ -180,6 +184,7 @@ func TestDisconnectedWaiterConsumesNothing(t *testing.T) {
 }
 
 func TestBlockedClientsCanBeKilled(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	p.want("CLIENT ID", ":1")
@@ -193,6 +198,7 @@ func TestBlockedClientsCanBeKilled(t *testing.T) {
 // P5: When the master steps down, blocked clients are disconnected, and their waiters do not
 // consume elements that are pushed later.
 func TestBlockedClientsAreClosedOnStepDown(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p := w.dial(t)
 	p.sendBlocking(w.testServer, 1, "BLPOP k 0")
@@ -206,6 +212,7 @@ func TestBlockedClientsAreClosedOnStepDown(t *testing.T) {
 
 // A blocked client still receives push messages, in this case an invalidation.
 func TestBlockedClientsReceivePushes(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	p.do("HELLO 3")
@@ -221,6 +228,7 @@ func TestBlockedClientsReceivePushes(t *testing.T) {
 // P7: A waiter whose permission was revoked while it was blocked gets an error and consumes no
 // element.
 func TestPermissionIsCheckedWhenAClientIsServed(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	q.want("ACL SETUSER app on nopass ~* +@all", "OK")
@@ -235,6 +243,7 @@ func TestPermissionIsCheckedWhenAClientIsServed(t *testing.T) {
 // While many clients block and time out concurrently, each element is delivered at most once and
 // none is lost.
 func TestElementsGoToOneClientEach(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	const clients, rounds = 50, 20
 	got := make(chan string, clients*rounds)
@@ -295,6 +304,7 @@ func TestElementsGoToOneClientEach(t *testing.T) {
 
 // P8: A blocked client neither delays a handover nor consumes an element.
 func TestDrainClosesBlockedClients(t *testing.T) {
+	t.Parallel()
 	w := startFullStack(t)
 	p := w.dial(t)
 	p.sendBlocking(w.testServer, 1, "BLPOP k 0")
