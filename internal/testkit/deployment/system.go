@@ -128,10 +128,10 @@ func StartRedis(t testing.TB) *System {
 }
 
 // NewRedisProcess prepares a Redis process with a writable config file. In config, %s stands for
-// the process's working directory.
+// the process's working directory, which is in memory because Redis blocks while it syncs a file.
 func NewRedisProcess(t testing.TB, program string, i int, config string) *testkit.Process {
 	t.Helper()
-	dir := t.TempDir()
+	dir := testkit.MemoryDir(t)
 	file := filepath.Join(dir, program+".conf")
 	if err := os.WriteFile(file, fmt.Appendf(nil, config, dir), 0o600); err != nil {
 		t.Fatal(err)
