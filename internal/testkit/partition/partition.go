@@ -59,7 +59,9 @@ func (s System) IsolateMaster(t testing.TB, length time.Duration) (acknowledged,
 	s.network.MustSet()
 	t.Logf("the partition lasted %v", (testkit.Now() - start).Round(100*time.Millisecond))
 
-	master := testkit.MustDial(t, s.servers[s.waitConverged(t)])
+	s.waitConverged(t)
+	master := harness.RetryClient{SentinelClient: testkit.NewSentinelClient(s.sentinels, harness.Timeout)}
+	defer master.Close()
 	for i, w := range writers.All {
 		n := countLost(t, master, w)
 		t.Logf("client %d (master's side: %t): lost %d of %d", i, i%hosts == old, n, len(w.Acks))
@@ -115,7 +117,7 @@ func (s System) waitFailover(t testing.TB, old int) {
 }
 
 // countLost returns the number of acknowledged writes of w that the master does not have.
-func countLost(t testing.TB, master *testkit.Client, w *workload.Writer) int {
+func countLost(t testing.TB, master harness.Doer, w *workload.Writer) int {
 	t.Helper()
 	lost := 0
 	for n, value := range workload.ReadAll(t, master, w.Key, w.Tried) {
