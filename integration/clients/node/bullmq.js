@@ -17,6 +17,9 @@ const { FlowProducer, Queue, QueueEvents, Worker } = require(options.library);
 const INTERVAL_MS = 40; // between two rounds of jobs
 const DELAY_MS = 1500; // longer than a failover, so that delayed jobs span it
 const DRAIN_MS = 20000;
+// Prioritized jobs run only while no other job is waiting, so a worker that falls behind would never
+// reach them. No jobs are added while this many are pending.
+const MAX_PRIORITIZED = 10;
 
 const acknowledged = []; // IDs of the jobs that were added to the queue "work"
 const ranked = []; // jobs added to the queue "ranked", which has no worker until the end
@@ -154,7 +157,8 @@ async function main() {
       app = connect(options['next-sentinels']);
       report('redeployed');
     }
-    await addRound(app, round);
+    const pending = acknowledged.filter((id) => id.startsWith('prioritized') && !completions.has(id));
+    if (pending.length < MAX_PRIORITIZED) await addRound(app, round);
     report('progress', { completed });
     await sleep(INTERVAL_MS);
   }
