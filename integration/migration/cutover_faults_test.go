@@ -40,7 +40,7 @@ func forEachFault(t *testing.T, steps []faultStep, test func(t *testing.T, seque
 	t.Helper()
 	for _, step := range steps {
 		for _, victim := range []string{"Holdfast", "Redis"} {
-			if step.short || testkit.Full() {
+			if step.short || !testing.Short() {
 				t.Run(step.name+"/"+victim, func(t *testing.T) {
 					t.Parallel()
 					test(t, step.sequence, victim == "Redis")
@@ -99,6 +99,7 @@ func TestFailedCutoverUnfencesNewRedisMaster(t *testing.T) {
 	gate := &commandGate{t: t}
 	redis, h := startRedisSource(t, 3, gate), startImportTarget(t, 1)
 	h.follow(redis.flags()...)
+	redis.setDownAfter(shortDownAfter)
 	held, wait := gate.hold(setFence), h.begin("cutover")
 	held.await()
 	redis.Machines[0].Kill()
@@ -125,6 +126,7 @@ func TestSentinelsAreRedirectedIfRedisDiesAfterTakeover(t *testing.T) {
 	redis, h := startRedisSource(t, 3, gate), startImportTarget(t, 1)
 	h.follow(redis.flags()...)
 	book := startWriteBook(t, redis.addr(), redis.Machines[1].Data, redis.Machines[2].Data, h.master().Addr())
+	redis.setDownAfter(shortDownAfter)
 	held, wait := gate.hold(afterTakeover...), h.begin("cutover")
 	held.await()
 	redis.Machines[0].Processes[serverProcess].Kill9()
@@ -208,12 +210,13 @@ func TestCutoverFromDeadRedisRequiresConsent(t *testing.T) {
 // P1: if Redis fails over while it is cut off from a cluster that takes over by force, the cluster
 // fences the new master when the partition heals, and keeps serving.
 func TestForcedCutoverFencesNewRedisMaster(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	redis, h := startRedisSource(t, 3, nil), startImportTarget(t, 1)
 	h.follow(redis.flags()...)
 	// The partition is simulated by never running the cluster and the Sentinels at the same time.
 	h.killNodes()
-	redis.Machines[0].Kill()
+	redis.killMaster(redis.Machines[0])
 	next := redis.Machines[redis.WaitMaster(t, 0)].Data
 	redis.killSentinels()
 	h.startNodes()
@@ -248,9 +251,8 @@ func TestFinishForgetsLostRedis(t *testing.T) {
 
 // P8: Redis rejects writes during the final scan, so a cutover is abandoned if that scan stalls.
 func TestStalledFinalScanIsAbandoned(t *testing.T) {
-	if !testkit.Full() {
-		t.Skip("requires HOLDFAST_FULL=1")
-	}
+	testkit.SkipIfShort(t)
+	t.Parallel()
 	gate := &commandGate{t: t}
 	redis, h := startRedisSource(t, 1, gate), startImportTarget(t, 1)
 	redis.do("SET", "k", "v")

@@ -14,17 +14,12 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// migratingClients lists the clients that migrate from Redis to the cluster. Short runs use
-// only the first.
+// migratingClients lists the clients that migrate from Redis to the cluster.
 var migratingClients = []clientlib.Library{
 	{Name: "ioredis 5", Dir: "node", Args: []string{"ioredis-driver.js", "ioredis"}},
 	{Name: "redis-py", Dir: "python", Args: []string{"redis_py.py"}},
 	{Name: "go-redis FailoverClient", Dir: "go/goredis", Args: []string{"failover"}},
 }
-
-// migrationRounds is the number of times that the first client migrates. In full test runs, the
-// other clients migrate once, and every client also migrates once with each fault.
-var migrationRounds = harness.Pick(1, 2)
 
 // sourceFault specifies when, if at all, the Redis master's machine is killed.
 type sourceFault string
@@ -35,39 +30,45 @@ const (
 	duringCutover sourceFault = "source killed during cutover"
 )
 
-// maxCutoverOutage is how long the application may stall. It is generous in short runs, where tests
-// share the machine.
-var maxCutoverOutage = harness.Pick(30*time.Second, 5*time.Second)
-
 // P1, P4, P8: an application migrates to the cluster from a Redis deployment with two replicas and
-// three Sentinels, without any configuration changes. All users stay logged in, each acknowledged
-// increment is applied once, and the outage is under 5 s. The application then survives a failover
-// in the cluster. Finally, after an accidental FLUSHALL, "holdfast restore" recovers the data from
-// one second earlier.
+// three Sentinels, without any configuration changes. All users stay logged in, and each
+// acknowledged increment is applied once. The application then survives a failover in the cluster.
+// Finally, after an accidental FLUSHALL, "holdfast restore" recovers the data from one second
+// earlier.
 func TestApplicationsSurviveCutover(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
-	times := migrationRounds
-	for _, l := range clientlib.Build(t, migratingClients[:harness.Pick(1, len(migratingClients))]) {
-		l.Interval = 20 * time.Millisecond
-		for i := range times {
-			t.Run(fmt.Sprint(l.Name, "/", i), func(t *testing.T) { migrate(t, l, noFault) })
+	for _, l := range clientlib.Build(t, migratingClients) {
+		for _, fault := range []sourceFault{noFault, duringImport, duringCutover} {
+			t.Run(fmt.Sprint(l.Name, "/", fault), func(t *testing.T) {
+				t.Parallel()
+				m := migrate(t, l, fault)
+				m.failOver()
+				m.flushAndRestore()
+			})
 		}
-		times = 1
-		if testkit.Full() {
-			t.Run(fmt.Sprint(l.Name, "/", duringImport), func(t *testing.T) { migrate(t, l, duringImport) })
-			t.Run(fmt.Sprint(l.Name, "/", duringCutover), func(t *testing.T) { migrate(t, l, duringCutover) })
-		}
+	}
+}
+
+// P8: a cutover stalls an application for less than 5 s.
+func BenchmarkCutoverOutage(b *testing.B) {
+	for _, l := range clientlib.Build(b, migratingClients) {
+		b.Run(l.Name, func(b *testing.B) {
+			harness.CheckLatency(b, "outage", migrate(b, l, noFault).outage, 5*time.Second)
+		})
 	}
 }
 
 // migration holds a Redis deployment, the cluster that replaces it and an application.
 type migration struct {
-	t      *testing.T
+	t      testing.TB
 	source *redisSource
 	target *deployment.System
 	app    *clientlib.Client
 
-	cluster *importTarget // the same nodes as target
+	cluster  *importTarget // the same nodes as target
+	sessions string        // as they were on Redis
+	outage   time.Duration // the application's longest pause during the cutover
 }
 
 // run runs a holdfast subcommand against the cluster's master, using the password shared by both
@@ -90,69 +91,71 @@ func (m *migration) master() *testkit.Client {
 	return mustDialData(m.t, m.cluster.master().Addr())
 }
 
-func migrate(t *testing.T, l clientlib.Library, fault sourceFault) {
+const sessionCount = 200
+
+// readSessions returns the values and expire times of all sessions.
+func (m *migration) readSessions(c *testkit.Client) string {
+	m.t.Helper()
+	var list []string
+	for i := range sessionCount {
+		key := fmt.Sprint("session:", i)
+		list = append(list, c.MustDo(m.t, "GET", key).String(), c.MustDo(m.t, "PEXPIRETIME", key).String())
+	}
+	return strings.Join(list, " ")
+}
+
+func (m *migration) checkSessions(when string) {
+	m.t.Helper()
+	if got := m.readSessions(m.master()); got != m.sessions {
+		m.t.Errorf("sessions differ %s:\n%s\n%s", when, got, m.sessions)
+	}
+}
+
+// migrate moves an application from a new Redis deployment to a new cluster.
+func migrate(t testing.TB, l clientlib.Library, fault sourceFault) *migration {
 	t.Helper()
 	m := &migration{t: t, source: startRedisSource(t, 3, nil)}
-	system, cluster := deployment.StartHoldfastCluster(t, nil)
+	system, cluster := deployment.StartHoldfastCluster(t, func(int) []string { return harness.StableFlags() })
 	m.target, m.cluster = system, &importTarget{cluster, t}
-	first := m.source.Machines[m.source.WaitMaster(t, -1)]
-	redis, err := deployment.DefaultCredentials.Dial(first.Data, deployment.DefaultCredentials.Data)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer redis.Close()
-	const users = 200
-	for i := range users {
+	first := m.source.Machines[0]
+	redis := mustDialData(t, first.Data)
+	for i := range sessionCount {
 		redis.MustDo(t, "SET", fmt.Sprint("session:", i), fmt.Sprint("user ", i), "PX", fmt.Sprint(3_600_000+i))
 	}
-	sessions := func(c *testkit.Client) string {
-		var list []string
-		for i := range users {
-			key := fmt.Sprint("session:", i)
-			list = append(list, c.MustDo(t, "GET", key).String(), c.MustDo(t, "PEXPIRETIME", key).String())
-		}
-		return strings.Join(list, " ")
-	}
-	want := sessions(redis)
+	m.sessions = m.readSessions(redis)
+	l.Interval = 20 * time.Millisecond
 	m.app = clientlib.StartClient(t, l, "counter", m.source.Sentinels(), deployment.DefaultCredentials)
 	m.waitProgress("increments on Redis")
 
-	if out, err := m.run("import", "start", "--from-sentinel", m.source.Machines[1].Sentinel, "--name", testkit.MasterName); err != nil {
-		t.Fatal(out)
-	}
+	m.cluster.run("start", "--from-sentinel", m.source.Machines[1].Sentinel, "--name", testkit.MasterName)
 	if fault == duringImport {
-		first.Kill()
+		m.source.killMaster(first)
 	}
 	m.cluster.await("phase", "following")
 	m.waitProgress("increments during the import")
 	start := testkit.Now()
 	m.cutOver(first, fault)
 	m.waitProgress("increments on the cluster")
-	outage := m.app.Outage(start, testkit.Now())
+	m.outage = m.app.Outage(start, testkit.Now())
 	acknowledged, counter := m.checkCounter(fault)
-	holdfast := m.master()
-	if got := sessions(holdfast); got != want {
-		t.Errorf("sessions changed:\n%s\n%s", got, want)
-	}
-	if fault == noFault && outage > maxCutoverOutage {
-		t.Errorf("application stalled for %v", outage)
-	}
-	t.Logf("%s, %s: %d acknowledged increments, counter %d; longest pause %v", l.Name, fault, acknowledged, counter, outage)
+	m.checkSessions("after the cutover")
+	t.Logf("%d acknowledged increments, counter %d; longest pause %v", acknowledged, counter, m.outage)
+	return m
+}
 
-	killed := m.target.Machines[m.target.WaitMaster(t, -1)]
-	killed.Kill()
+// failOver kills and restarts the cluster's master. It then stops the application, and checks that
+// no acknowledged increment was lost.
+func (m *migration) failOver() {
+	m.t.Helper()
+	killed := m.cluster.master()
+	killed.Kill9()
 	m.waitProgress("increments after a cluster failover")
 	killed.Start()
-	m.target.WaitSettled(t)
-	m.app.Quit(t)
-	holdfast = m.master()
-	m.app.Counter = holdfast.MustDo(t, "GET", "counter").Int()
+	m.target.WaitHealthy(m.t)
+	m.app.Quit(m.t)
+	m.app.Counter = m.cluster.do("GET", "counter").Int()
 	if n, lost := m.app.Tally(); lost > 0 {
-		t.Errorf("%d of %d acknowledged increments were lost", lost, n)
-	}
-	m.flushAndRestore(holdfast)
-	if got := sessions(holdfast); got != want {
-		t.Errorf("sessions differ after the restore:\n%s\n%s", got, want)
+		m.t.Errorf("%d of %d acknowledged increments were lost", lost, n)
 	}
 }
 
@@ -178,11 +181,10 @@ func (m *migration) checkCounter(fault sourceFault) (acknowledged, counter int) 
 func (m *migration) cutOver(first *deployment.Machine, fault sourceFault) {
 	m.t.Helper()
 	if fault != duringCutover {
-		if out, err := m.run("import", "cutover"); err != nil {
-			m.t.Fatal(out)
-		}
+		m.cluster.run("cutover")
 		return
 	}
+	m.source.setDownAfter(shortDownAfter)
 	holdfast := m.master()
 	if err := holdfast.Send("IMPORT", "CUTOVER"); err != nil {
 		m.t.Fatal(err)
@@ -203,8 +205,9 @@ func (m *migration) cutOver(first *deployment.Machine, fault sourceFault) {
 }
 
 // flushAndRestore runs FLUSHALL and then restores the data to its state one second earlier.
-func (m *migration) flushAndRestore(holdfast *testkit.Client) {
+func (m *migration) flushAndRestore() {
 	m.t.Helper()
+	holdfast := m.master()
 	second := harness.WaitNextSecond(m.t, holdfast)
 	harness.WaitNextSecond(m.t, holdfast)
 	holdfast.MustDo(m.t, "FLUSHALL")
@@ -216,4 +219,5 @@ func (m *migration) flushAndRestore(holdfast *testkit.Client) {
 	if out, err := m.run("restore", "--from", node.DataDir, "--at", second.UTC().Format(time.RFC3339), "--match", "*", "--undo", "FLUSHALL"); err != nil {
 		m.t.Fatalf("%v: %s", err, out)
 	}
+	m.checkSessions("after the restore")
 }

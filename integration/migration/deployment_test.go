@@ -137,9 +137,13 @@ func (d *redisDeployment) system(t testing.TB, name string, commands ...[]string
 func (d *redisDeployment) redis(t testing.TB) *deployment.System {
 	t.Helper()
 	const server, sentinel = "/usr/bin/redis-server", "/usr/bin/redis-sentinel"
+	from, err := exec.LookPath("redis-server")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, root := range d.roots {
-		installBinary(t, root, server, server)
-		installBinary(t, root, server, sentinel) // the binary's name selects Sentinel mode
+		installBinary(t, root, from, server)
+		installBinary(t, root, from, sentinel) // the binary's name selects Sentinel mode
 	}
 	s := d.system(t, "Redis", []string{server, "/etc/redis/redis.conf"}, []string{sentinel, "/etc/redis/sentinel.conf"})
 	s.IsRedis = true

@@ -16,6 +16,8 @@ import (
 // Keys of all types survive a round trip: they are imported from a Redis RDB file, then copied from
 // a replica back to Redis with SCAN, PTTL, DUMP and RESTORE, as migration tools do.
 func TestDumpRestoreRoundTrip(t *testing.T) {
+	testkit.SkipIfShort(t)
+	t.Parallel()
 	old := differential.StartRedis(t)
 	redis := testkit.MustDial(t, old.Addr())
 	for i := range 50 {
@@ -34,13 +36,12 @@ func TestDumpRestoreRoundTrip(t *testing.T) {
 		redis.MustDo(t, append([]string{"SADD", "set:" + id}, elements...)...)
 		redis.MustDo(t, append([]string{"ZADD", "zset:" + id}, scores...)...)
 	}
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
-	m := testkit.MustDial(t, c.Nodes[at].Addr())
 	redis.MustDo(t, "SAVE")
 	importFiles(t, filepath.Join(redisDir(t, redis), "dump.rdb"), c.Nodes[at].Addr())
 
-	m.MustDo(t, "WAIT", "2", "10000")
+	harness.WaitEqualInfo(t, c, "raft_applied_index")
 	replica := testkit.MustDial(t, c.Nodes[(at+1)%len(c.Nodes)].Addr())
 	keys := redis.MustDo(t, "KEYS", "*").Strings()
 	digests := redis.MustDo(t, append([]string{"DEBUG", "DIGEST-VALUE"}, keys...)...).Strings()

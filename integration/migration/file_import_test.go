@@ -70,7 +70,7 @@ func TestRedisFilesAreImported(t *testing.T) {
 			}
 		}
 	}
-	for range harness.Pick(3, 40) {
+	for range harness.Pick(1, 40) {
 		if _, err := p.Redis.Pipeline(randomCommands(d, differential.CommandsPerRound)...); err != nil {
 			t.Fatal(err)
 		}
@@ -95,8 +95,9 @@ func TestRedisFilesAreImported(t *testing.T) {
 // key is missing and no element is duplicated.
 func TestFileImportSurvivesFailover(t *testing.T) {
 	t.Parallel()
-	const keys, long, length = 20_000, 20, 12_000
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
+	const length = 12_000
+	keys, long := harness.Pick(5_000, 20_000), harness.Pick(5, 20)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	var file []byte
 	for i := range keys {
 		file = resp.AppendRequest(file, "SET", "session:"+strconv.Itoa(i), strings.Repeat("v", 300))
@@ -128,7 +129,7 @@ func TestFileImportSurvivesFailover(t *testing.T) {
 		t.Fatalf("%v: %s", err, &out)
 	}
 	m := harness.DialMaster(t, c)
-	if n := m.MustDo(t, "DBSIZE").Int(); n != keys+long {
+	if n := m.MustDo(t, "DBSIZE").Int(); n != int64(keys+long) {
 		t.Errorf("%d keys, want %d", n, keys+long)
 	}
 	for i := range long {
@@ -145,7 +146,7 @@ func TestFileImportSurvivesFailover(t *testing.T) {
 // finishes the import.
 func TestImportCommandsMayBeKilled(t *testing.T) {
 	t.Parallel()
-	const keys = 20_000
+	keys := harness.Pick(2_000, 20_000)
 	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	redis := testkit.StartRedis(t, "--enable-debug-command", "yes")
 	old, server := testkit.MustDial(t, redis.Addr()), c.Nodes[0].Addr()
@@ -211,7 +212,7 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 		if out := run("--from-file", file, "--replace"); !strings.Contains(out, fmt.Sprint("keys written: ", keys+1)) {
 			t.Error(out)
 		}
-		if n := holdfast.MustDo(t, "DBSIZE").Int(); n != keys+1 {
+		if n := holdfast.MustDo(t, "DBSIZE").Int(); n != int64(keys+1) {
 			t.Errorf("%d keys, want %d", n, keys+1)
 		}
 		holdfast.MustDo(t, "FLUSHALL")

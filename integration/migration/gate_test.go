@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
@@ -122,7 +123,7 @@ func (g *commandGate) forwardRequests(client, server net.Conn) (held *heldComman
 // await waits until the gate holds the command.
 func (c *heldCommand) await() {
 	c.t.Helper()
-	testkit.Within(c.t, harness.Timeout, "the command reaches the gate", func() { <-c.arrived })
+	c.wait(c.arrived, "the command reaches the gate")
 }
 
 // deliver sends the command to the server, even if its sender has died, and then closes the
@@ -130,5 +131,14 @@ func (c *heldCommand) await() {
 func (c *heldCommand) deliver() {
 	c.t.Helper()
 	close(c.released)
-	testkit.Within(c.t, harness.Timeout, "the server closes the connection", func() { <-c.closed })
+	c.wait(c.closed, "the server closes the connection")
+}
+
+func (c *heldCommand) wait(event <-chan struct{}, what string) {
+	c.t.Helper()
+	select {
+	case <-event:
+	case <-time.After(harness.Timeout):
+		c.t.Fatalf("%s: timed out after %v", what, harness.Timeout)
+	}
 }

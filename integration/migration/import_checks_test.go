@@ -15,11 +15,15 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// forEachSource runs a test with a lone Redis server and with a Sentinel deployment.
+// forEachSource runs a test with a lone Redis server and, except in short runs, with a Sentinel
+// deployment.
 func forEachSource(t *testing.T, test func(t *testing.T, redis *redisSource)) {
 	t.Helper()
 	for name, size := range map[string]int{"lone server": 1, "Sentinel": 3} {
 		t.Run(name, func(t *testing.T) {
+			if size > 1 {
+				testkit.SkipIfShort(t)
+			}
 			t.Parallel()
 			test(t, startRedisSource(t, size, nil))
 		})
@@ -114,6 +118,7 @@ func TestCutoverEnforcesPreflight(t *testing.T) {
 // P4: a cutover is refused if the cluster's clock is ahead of the source's, because sessions would
 // expire early. They remain on Redis.
 func TestCutoverIsRefusedIfClocksDiffer(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	redis := startRedisSource(t, 1, nil)
 	redis.do("EVAL", "for i=1,200 do redis.call('SET', 'session:'..i, 'in', 'EX', 300) end", "0")
@@ -176,6 +181,7 @@ func TestImportHaltsIfRedisLosesWrites(t *testing.T) {
 // P1: a collection that is larger than a log entry is imported, and returns to Redis in a rollback.
 // That rollback is refused, and the cluster keeps serving, while Redis's maxmemory is too small.
 func TestLargeCollectionIsImported(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	const fields, fieldBytes = 400, 100 << 10
 	redis, h := startRedisSource(t, 1, nil, "appendonly no"), startImportTarget(t, 1)

@@ -30,7 +30,7 @@ func dialData(addr string) (*testkit.Client, error) {
 	return c, nil
 }
 
-func mustDialData(t *testing.T, addr string) *testkit.Client {
+func mustDialData(t testing.TB, addr string) *testkit.Client {
 	t.Helper()
 	c, err := dialData(addr)
 	if err != nil {
@@ -52,7 +52,7 @@ func queryData(addr string, args ...string) (testkit.Reply, error) {
 	})
 }
 
-func mustQueryData(t *testing.T, addr string, args ...string) testkit.Reply {
+func mustQueryData(t testing.TB, addr string, args ...string) testkit.Reply {
 	t.Helper()
 	r, err := queryData(addr, args...)
 	if err != nil {
@@ -62,7 +62,7 @@ func mustQueryData(t *testing.T, addr string, args ...string) testkit.Reply {
 }
 
 // waitWritable waits until a server accepts a write.
-func waitWritable(t *testing.T, addr string) {
+func waitWritable(t testing.TB, addr string) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, addr+" accepts writes", func() error {
 		_, err := queryData(addr, "SET", "probe", "v")
@@ -71,7 +71,7 @@ func waitWritable(t *testing.T, addr string) {
 }
 
 // checkRejectsWrites checks that a server answers a write with an error.
-func checkRejectsWrites(t *testing.T, addr string) {
+func checkRejectsWrites(t testing.TB, addr string) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, addr+" answers a write", func() error {
 		_, err := queryData(addr, "SET", "probe", "v")
@@ -87,18 +87,23 @@ func checkRejectsWrites(t *testing.T, addr string) {
 // importTarget is a cluster that imports from Redis.
 type importTarget struct {
 	*testkit.Cluster
-	t *testing.T
+	t testing.TB
 }
 
 // startImportTarget starts a cluster with the passwords that a redisSource uses.
-func startImportTarget(t *testing.T, size int, flags ...string) *importTarget {
+func startImportTarget(t testing.TB, size int, flags ...string) *importTarget {
 	t.Helper()
 	passwords := []string{"--requirepass", deployment.DataPassword, "--sentinel-requirepass", deployment.SentinelPassword}
 	return startImportTargetWith(t, testkit.ClusterOptions{Size: size, Args: append(passwords, flags...)})
 }
 
-func startImportTargetWith(t *testing.T, opts testkit.ClusterOptions) *importTarget {
+// startImportTargetWith starts a stable cluster, because an election would make an operator's
+// command fail.
+func startImportTargetWith(t testing.TB, opts testkit.ClusterOptions) *importTarget {
 	t.Helper()
+	if opts.Size > 1 {
+		opts.Args = append(harness.StableFlags(), opts.Args...)
+	}
 	h := &importTarget{testkit.NewCluster(t, opts), t}
 	h.startNodes()
 	return h
@@ -234,7 +239,7 @@ func (h *importTarget) awaitPolls() {
 // initial master. A lone server has no Sentinel.
 type redisSource struct {
 	*deployment.System
-	t *testing.T
+	t testing.TB
 }
 
 // Indexes of a source machine's processes.
@@ -252,7 +257,7 @@ const (
 
 // startRedisSource starts a lone server, or three servers with Sentinels. If gate is not nil, the
 // first server is reached through it. Directives are added to each server's configuration.
-func startRedisSource(t *testing.T, size int, gate *commandGate, directives ...string) *redisSource {
+func startRedisSource(t testing.TB, size int, gate *commandGate, directives ...string) *redisSource {
 	t.Helper()
 	s := &redisSource{&deployment.System{Name: "Redis", IsRedis: true}, t}
 	first := testkit.Ports(t)
@@ -310,7 +315,7 @@ func (s *redisSource) awaitServer(i int) {
 func (s *redisSource) startSentinels() {
 	s.t.Helper()
 	const form = "port %[1]s\nbind 127.0.0.1\ndir %%s\nrequirepass %[2]s\nsentinel sentinel-pass %[2]s\nsentinel monitor %[3]s %[4]s 2\n" +
-		"sentinel auth-pass %[3]s %[5]s\nsentinel down-after-milliseconds %[3]s 2000\nsentinel failover-timeout %[3]s 3000\n"
+		"sentinel auth-pass %[3]s %[5]s\nsentinel failover-timeout %[3]s 3000\n"
 	for i, m := range s.Machines {
 		_, port, _ := net.SplitHostPort(m.Sentinel)
 		config := fmt.Sprintf(form, port, deployment.SentinelPassword, testkit.MasterName, strings.Replace(s.addr(), ":", " ", 1), deployment.DataPassword)
@@ -318,6 +323,40 @@ func (s *redisSource) startSentinels() {
 		m.Processes[sentinelProcess].Start()
 	}
 	s.WaitHealthy(s.t)
+}
+
+// Values for setDownAfter.
+const (
+	defaultDownAfter = "30000" // longer than a restart of the cluster
+	shortDownAfter   = "2000"
+)
+
+// setDownAfter sets how many milliseconds the Sentinels wait for a master before they replace it.
+func (s *redisSource) setDownAfter(millis string) {
+	s.t.Helper()
+	for _, m := range s.Machines {
+		c := testkit.MustDial(s.t, m.Sentinel)
+		c.MustDo(s.t, "AUTH", deployment.SentinelPassword)
+		c.MustDo(s.t, "SENTINEL", "SET", testkit.MasterName, "down-after-milliseconds", millis)
+	}
+}
+
+// killMaster kills the master's machine, so that the Sentinels replace it. Redis replicates
+// asynchronously and could lose the latest writes, so killMaster first pauses writes until the
+// replicas have all of them.
+func (s *redisSource) killMaster(master *deployment.Machine) {
+	s.t.Helper()
+	offset := func(addr string) string {
+		return infoLine(mustQueryData(s.t, addr, "INFO", "replication"), "master_repl_offset")
+	}
+	mustQueryData(s.t, master.Data, "CLIENT", "PAUSE", "60000", "WRITE")
+	for _, m := range s.Machines {
+		testkit.Eventually(s.t, harness.Timeout, "the replica has caught up", func() error {
+			return testkit.Check(offset(m.Data) == offset(master.Data), "not yet")
+		})
+	}
+	s.setDownAfter(shortDownAfter)
+	master.Kill()
 }
 
 // startLoneSentinel adds a Sentinel without a password to a lone server. Directives are added to
@@ -397,7 +436,7 @@ func (s *redisSource) replicateFrom(n *testkit.Node) {
 // writeBook appends unique numbers to a list on several servers at once, and records which of them
 // were acknowledged. If two servers accept writes at the same time, neither will have all of them.
 type writeBook struct {
-	t    *testing.T
+	t    testing.TB
 	stop func()
 
 	mu           sync.Mutex
@@ -408,7 +447,7 @@ type writeBook struct {
 
 const bookKey = "book"
 
-func startWriteBook(t *testing.T, addrs ...string) *writeBook {
+func startWriteBook(t testing.TB, addrs ...string) *writeBook {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
@@ -468,7 +507,7 @@ func (b *writeBook) check(primary string) {
 }
 
 // checkBook checks that a list contains all acknowledged numbers, and no number twice.
-func checkBook(t *testing.T, addr, key string, acknowledged []int64) {
+func checkBook(t testing.TB, addr, key string, acknowledged []int64) {
 	t.Helper()
 	list, present := mustQueryData(t, addr, "LRANGE", key, "0", "-1").Strings(), map[string]bool{}
 	for _, n := range list {

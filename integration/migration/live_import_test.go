@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os/exec"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,37 +23,18 @@ func runImport(t *testing.T, subcommand string, node *testkit.Node, args ...stri
 	return string(out), err
 }
 
-// waitImportPhase waits until node reports one of the given import phases, and returns that phase.
-func waitImportPhase(t *testing.T, node *testkit.Node, phases ...string) (phase string) {
-	t.Helper()
-	testkit.Eventually(t, harness.Timeout, "the import is "+strings.Join(phases, " or "), func() error {
-		out, err := runImport(t, "status", node)
-		first, _, _ := strings.Cut(out, "\n")
-		if phase = strings.TrimSpace(strings.TrimPrefix(first, "phase:")); slices.Contains(phases, phase) {
-			return nil
-		}
-		return fmt.Errorf("%s (%w)", out, err)
-	})
-	return phase
-}
-
 // incrementer continuously increments a key and checks every reply.
 type incrementer struct {
 	addr  atomic.Pointer[string]
 	count atomic.Int64 // acknowledged increments
-	worst atomic.Int64 // longest interval between acknowledgments, in nanoseconds
 	wrong atomic.Pointer[string]
-	// times holds the acknowledgment times on the testkit.Now clock. Do not read it until run has
-	// returned.
-	times []time.Duration
 }
 
 // run increments the key until ctx is canceled. It assumes that a command was not executed if the
 // server rejects it or closes the connection.
 func (c *incrementer) run(ctx context.Context) {
-	last := testkit.Now()
 	for ctx.Err() == nil && c.wrong.Load() == nil {
-		client, err := testkit.Dial(*c.addr.Load(), 10*time.Second) //nolint:contextcheck // Dial has its own timeout
+		client, err := testkit.Dial(*c.addr.Load(), harness.Timeout) //nolint:contextcheck // Dial has its own timeout
 		for err == nil && ctx.Err() == nil {
 			var r testkit.Reply
 			if r, err = client.Do("INCR", "counter"); err != nil {
@@ -64,16 +44,12 @@ func (c *incrementer) run(ctx context.Context) {
 				text := fmt.Sprintf("acknowledged increment %d returned %d", n, r.Int())
 				c.wrong.Store(&text)
 			}
-			now := testkit.Now()
-			c.times = append(c.times, now)
-			c.worst.Store(max(c.worst.Load(), int64(now-last)))
-			last = now
-			testkit.Pause(ctx, 2*time.Millisecond)
+			testkit.Pause(ctx, harness.Pick(20*time.Millisecond, 2*time.Millisecond))
 		}
 		if client != nil {
 			_ = client.Close()
 		}
-		testkit.Pause(ctx, 5*time.Millisecond)
+		testkit.Pause(ctx, 20*time.Millisecond)
 	}
 }
 
@@ -90,7 +66,8 @@ var importedReads = []string{
 func TestLiveImportAndCutover(t *testing.T) {
 	t.Parallel()
 	old := testkit.StartRedis(t)
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	h := &importTarget{c, t}
 	app := testkit.MustDial(t, old.Addr())
 	do := func(line string) { app.MustDo(t, strings.Fields(line)...) }
 	for i := range 200 {
@@ -115,7 +92,7 @@ func TestLiveImportAndCutover(t *testing.T) {
 	if out, err := runImport(t, "start", c.Nodes[0], "--from", old.Addr()); err != nil || out != "OK\n" {
 		t.Fatalf("start: %s (%v)", out, err)
 	}
-	waitImportPhase(t, c.Nodes[0], "following")
+	h.await("phase", "following")
 	for _, line := range []string{
 		"MULTI", "INCR a", "SELECT 1", "INCR b", "SELECT 0", "INCR b", "EXEC", "SPOP set 2", "PERSIST kept", "SET short v PX 30", "SET gone v", "DEL gone",
 		"RENAME list moved-list", "RENAME moved-list list", "SET moved v", "EXPIRE session:7 1000", "PFADD visits c", "EVAL redis.call('RPUSH','list',ARGV[1]) 0 z",
@@ -125,7 +102,7 @@ func TestLiveImportAndCutover(t *testing.T) {
 	killed := c.Nodes[c.WaitMaster(harness.Timeout)]
 	killed.Kill9()
 	before := count.count.Load()
-	waitImportPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following")
+	h.await("phase", "following")
 	killed.Start()
 	c.WaitHealthy(harness.Timeout)
 	if count.count.Load() == before {
@@ -141,13 +118,15 @@ func TestLiveImportAndCutover(t *testing.T) {
 	}
 	testkit.Pause(t.Context(), delay)
 	killed.Kill9()
-	phase := waitImportPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following", "primary")
+	phase := h.awaitStatus("the cutover is complete or undone", func(s map[string]string) bool {
+		return s["phase"] == "following" || s["phase"] == "primary"
+	})["phase"]
 	t.Logf("killed the master %v into the cutover; import phase is now %s", delay, phase)
 	killed.Start()
 	c.WaitHealthy(harness.Timeout)
 	if phase == "following" {
 		testkit.Eventually(t, harness.Timeout, "Redis accepts writes", func() error {
-			_, err := testkit.MustDial(t, old.Addr()).Do("SET", "moved", "again")
+			_, err := queryData(old.Addr(), "SET", "moved", "again")
 			return err
 		})
 		if out, err := runImport(t, "cutover", c.Nodes[1]); err != nil {
@@ -155,7 +134,7 @@ func TestLiveImportAndCutover(t *testing.T) {
 		}
 	}
 
-	(&importTarget{c, t}).await("confirmed", "yes") // Redis's clients have been disconnected
+	h.await("confirmed", "yes") // Redis's clients have been disconnected
 	now := harness.DialMaster(t, c)
 	was := testkit.MustDial(t, old.Addr())
 	if r, err := was.Do("INCR", "counter"); err == nil {
@@ -178,7 +157,7 @@ func TestLiveImportAndCutover(t *testing.T) {
 	if wrong := count.wrong.Load(); wrong != nil {
 		t.Error(*wrong)
 	}
-	t.Logf("%d increments, %d of them on Redis; longest pause %v", count.count.Load(), moved, time.Duration(count.worst.Load()))
+	t.Logf("%d increments, %d of them on Redis", count.count.Load(), moved)
 }
 
 // P1: an import starts only if all data can be imported, and client writes are rejected while it
@@ -186,34 +165,25 @@ func TestLiveImportAndCutover(t *testing.T) {
 func TestImportIsRejectedOrAborted(t *testing.T) {
 	t.Parallel()
 	old := testkit.StartRedis(t, "--repl-diskless-sync", "no")
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
-	app, holdfast, node := testkit.MustDial(t, old.Addr()), harness.DialMaster(t, c), c.Nodes[0]
+	h := startImportTargetWith(t, testkit.ClusterOptions{Size: 1})
+	app, holdfast, node := testkit.MustDial(t, old.Addr()), harness.DialMaster(t, h.Cluster), h.Nodes[0]
 	app.MustDo(t, "SET", "k", "v")
 	app.MustDo(t, "XGROUP", "CREATE", "queue", strings.Repeat("g", 513), "0", "MKSTREAM")
-	expectRejected := func(part string) {
-		t.Helper()
-		if out, err := runImport(t, "start", node, "--from", old.Addr()); err == nil || !strings.Contains(out, part) {
-			t.Errorf("got %q, want %q", out, part)
-		}
-	}
-	expectRejected("1 × stream with a group or consumer name longer than 512 bytes")
+	h.refuse("1 × stream with a group or consumer name longer than 512 bytes", "start", "--from", old.Addr())
 	app.MustDo(t, "DEL", "queue")
 	holdfast.MustDo(t, "SET", "own", "v")
-	expectRejected("FLUSHALL")
+	h.refuse("FLUSHALL", "start", "--from", old.Addr())
 	holdfast.MustDo(t, "DEL", "own")
-	if out, err := runImport(t, "start", node, "--from", old.Addr()); err != nil {
+	h.follow("--from", old.Addr())
+	checkRejectsWrites(t, node.Addr())
+	if out := h.run("abort"); !strings.Contains(out, "empty and fenced") {
 		t.Fatal(out)
 	}
-	waitImportPhase(t, node, "following")
+	h.await("phase", "fenced")
 	checkRejectsWrites(t, node.Addr())
-	if out, err := runImport(t, "abort", node); err != nil || !strings.Contains(out, "empty and fenced") {
-		t.Fatal(out)
-	}
-	waitImportPhase(t, node, "fenced")
-	checkRejectsWrites(t, node.Addr())
-	mustQueryData(t, node.Addr(), "STANDBY", "UNFENCE", "ACCEPTLOSS")
-	waitImportPhase(t, node, "standalone")
-	holdfast = harness.DialMaster(t, c)
+	h.do("STANDBY", "UNFENCE", "ACCEPTLOSS")
+	h.await("phase", "standalone")
+	holdfast = harness.DialMaster(t, h.Cluster)
 	if n := holdfast.MustDo(t, "DBSIZE").Int(); n != 0 {
 		t.Errorf("%d keys are left", n)
 	}
@@ -227,9 +197,8 @@ func TestImportIsRejectedOrAborted(t *testing.T) {
 // P1: if the cluster's master dies during the cutover's final scan, Redis accepts writes again, and
 // the next cutover includes all of those writes.
 func TestFinalScanSurvivesFailover(t *testing.T) {
-	if !testkit.Full() {
-		t.Skip("requires HOLDFAST_FULL=1")
-	}
+	testkit.SkipIfShort(t)
+	t.Parallel()
 	gate := &commandGate{t: t}
 	redis, h := startRedisSource(t, 1, gate), startImportTarget(t, 3)
 	h.follow(append(redis.flags(), "--by-scan")...)

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -16,15 +15,12 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// packagedFile reads a file from a Debian package, using sudo if it is not world-readable.
+// packagedFile reads a file of Debian's Redis packages.
 func packagedFile(t testing.TB, path string) []byte {
 	t.Helper()
-	text, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrPermission) {
-		text, err = exec.CommandContext(t.Context(), "sudo", "-n", "cat", path).Output()
-	}
+	text, err := os.ReadFile(testkit.Unpacked(path))
 	if err != nil {
-		t.Fatalf("deploy/test-deps.sh installs Debian's redis-server and redis-sentinel: %v", err)
+		testkit.Unavailable(t, "cannot read the files of Debian's Redis packages: %v", err)
 	}
 	return text
 }
@@ -49,17 +45,19 @@ func migrationCommands(t testing.TB) (check, start []string) {
 // with Debian's redis-server and redis-sentinel packages. The node runs as a daemon and uses
 // Redis's directories. CONFIG REWRITE preserves the comments in the files.
 func TestPackagedFilesStartANode(t *testing.T) {
+	t.Parallel()
+	const redis, sentinel, pidfile = "/etc/redis/redis.conf", "/etc/redis/sentinel.conf", "/run/redis/redis-server.pid"
+	redisConf, sentinelConf := packagedFile(t, redis), packagedFile(t, sentinel)
 	if !testkit.Sandbox(t) {
 		return
 	}
-	const redis, sentinel, pidfile = "/etc/redis/redis.conf", "/etc/redis/sentinel.conf", "/run/redis/redis-server.pid"
 	root := t.TempDir()
 	binary, err := os.ReadFile(testkit.Binary(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for path, content := range map[string][]byte{
-		harness.InstalledBinary: binary, redis: packagedFile(t, redis), sentinel: packagedFile(t, sentinel), "/dev/null": nil,
+		harness.InstalledBinary: binary, redis: redisConf, sentinel: sentinelConf, "/dev/null": nil,
 		"/var/lib/redis/dump.rdb": []byte("of Redis"), "/var/log/redis/redis-server.log": nil, pidfile: nil,
 	} {
 		harness.WriteExecutable(t, filepath.Join(root, path), content)
@@ -103,7 +101,7 @@ func TestPackagedFilesStartANode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := strings.Replace(string(packagedFile(t, redis)), "\ntimeout 0\n", "\ntimeout 77\n", 1)
+	want := strings.Replace(string(redisConf), "\ntimeout 0\n", "\ntimeout 77\n", 1)
 	if !strings.HasPrefix(string(after), want) {
 		t.Error("CONFIG REWRITE changed more than one line")
 	}
@@ -151,11 +149,12 @@ func TestConfigAcceptsWhatRedisAccepts(t *testing.T) {
 // P1: a node that loses its disk after a cluster secret rotation can rejoin using the file written
 // by CONFIG REWRITE.
 func TestWipedNodeRejoinsWithRewrittenConfig(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	var nodes []*harness.ConfigNode
 	for range 3 {
 		n := harness.NewConfigNode(t)
-		lines := []string{"bind 127.0.0.1", "masterauth of-the-deployment", fmt.Sprintf("raft-port %d", n.Port+1)}
+		lines := []string{"bind 127.0.0.1", "masterauth of-the-deployment", fmt.Sprintf("raft-port %d", n.Port+1), "election-timeout " + harness.StableTimeout.String()}
 		if len(nodes) > 0 {
 			lines = append(lines, fmt.Sprintf("replicaof 127.0.0.1 %d", nodes[0].Port))
 		}

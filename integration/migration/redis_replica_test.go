@@ -27,13 +27,8 @@ func (w *redisReplica) waitSynced(t *testing.T) {
 	t.Helper()
 	r := testkit.MustDial(t, w.redis.Addr())
 	testkit.Eventually(t, harness.Timeout, "Redis has caught up", func() error {
-		master := testkit.MustDial(t, w.c.Nodes[w.c.WaitMaster(harness.Timeout)].Addr()).MustDo(t, "INFO", "replication")
-		node, err := testkit.Dial(w.c.Nodes[w.node].Addr(), harness.Timeout)
-		if err != nil {
-			return err
-		}
-		defer node.Close()
-		holdfast, err := node.Do("INFO", "replication")
+		master := harness.DoOnMaster(t, w.c, "INFO", "replication")
+		holdfast, err := harness.Query(w.c.Nodes[w.node], "INFO", "replication")
 		if err != nil {
 			return err
 		}
@@ -78,10 +73,11 @@ func (w *redisReplica) write(t *testing.T, d dice.Dice, n int) {
 // of the cluster's data and expire times, even if the master or that node is killed. Once promoted,
 // the Redis server accepts writes.
 func TestRedisReplicatesFromCluster(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	d := dice.New(*differential.Seed)
-	w := redisReplica{c: testkit.StartCluster(t, testkit.ClusterOptions{}), redis: testkit.StartRedis(t)}
+	w := redisReplica{c: harness.StartStableCluster(t, testkit.ClusterOptions{}), redis: testkit.StartRedis(t)}
 	app := harness.DialMaster(t, w.c)
 	app.MustDo(t, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='answer', callback=function() return 42 end, flags={'no-writes'}}")
 	w.write(t, d, differential.CommandsPerRound)

@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast/holdfast/internal/security/pki"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
-	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // P1, P8: a rollback under load leaves a working Sentinel deployment. All servers have the data and
@@ -46,23 +45,12 @@ func TestRollbackRestoresSentinelDeployment(t *testing.T) {
 	checkBook(t, redis.failOver(), bookKey, book.acknowledged)
 }
 
-// failOver kills the master so that the Sentinels replace it, then restarts it as a replica and
-// returns the new master. Redis replicates asynchronously and would lose the latest writes, so
-// failOver first pauses writes until the replicas have all of them.
+// failOver makes the Sentinels replace the master, restarts that server as a replica, and returns
+// the new master.
 func (s *redisSource) failOver() string {
 	s.t.Helper()
 	old := s.WaitHealthy(s.t)
-	master := s.Machines[old]
-	offset := func(addr string) string {
-		return infoLine(mustQueryData(s.t, addr, "INFO", "replication"), "master_repl_offset")
-	}
-	mustQueryData(s.t, master.Data, "CLIENT", "PAUSE", "60000", "WRITE")
-	for _, m := range s.Machines {
-		testkit.Eventually(s.t, harness.Timeout, "the replica has caught up", func() error {
-			return testkit.Check(offset(m.Data) == offset(master.Data), "not yet")
-		})
-	}
-	master.Kill()
+	s.killMaster(s.Machines[old])
 	next := s.Machines[s.WaitMaster(s.t, old)].Data
 	waitWritable(s.t, next)
 	s.rejoin(old, next)
@@ -79,6 +67,7 @@ func (s *redisSource) rejoin(i int, master string) {
 	mustQueryData(s.t, m.Data, append([]string{"REPLICAOF"}, strings.Split(master, ":")...)...)
 	m.Processes[sentinelProcess].Start()
 	s.awaitNamed(master)
+	s.setDownAfter(defaultDownAfter)
 }
 
 // P1: after a return to Redis, starting the cluster again leaves the Sentinels and the servers

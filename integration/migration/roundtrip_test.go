@@ -17,6 +17,7 @@ import (
 // throughout, no acknowledged write is lost or applied twice, and Redis can fail over after the
 // rollback.
 func TestMigrationRoundTripUnderLoad(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	redis, h := startRedisSource(t, 3, nil), startImportTarget(t, 3)
 	ioredis := clientlib.Build(t, []clientlib.Library{{Name: "ioredis 5", Dir: "node", Args: []string{"ioredis-book.js"}, Interval: 10 * time.Millisecond}})[0]

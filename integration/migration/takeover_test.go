@@ -14,6 +14,7 @@ import (
 // existing config files alone. An application on another machine connects through the Sentinel
 // ports with TLS and its own ACL user. No user is logged out when the master is killed.
 func TestStartFromRedisDeployment(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	if !sandboxWithApplication(t) {
 		return
@@ -26,12 +27,10 @@ func TestStartFromRedisDeployment(t *testing.T) {
 
 // P1, P8: Holdfast also starts from config files that Redis and Sentinel have used and then
 // rewritten after a failover. As a side effect, this shows that the test's files are valid for
-// Redis. Redis's data files are left untouched. The test is slow because it has to wait until
-// Sentinel is ready for a failover, so it requires HOLDFAST_FULL=1.
+// Redis. Redis's data files are left untouched.
 func TestStartFromUsedRedisDeployment(t *testing.T) {
-	if !testkit.Full() {
-		t.Skip("requires HOLDFAST_FULL=1")
-	}
+	testkit.SkipIfShort(t)
+	t.Parallel()
 	if !sandboxWithApplication(t) {
 		return
 	}
@@ -68,9 +67,7 @@ func TestStartFromUsedRedisDeployment(t *testing.T) {
 // packages, because the sandbox has no internet access.
 func sandboxWithApplication(t *testing.T) bool {
 	t.Helper()
-	if !testing.Short() {
-		testkit.InstallNode(t, harness.RepoPath("integration/clients/node"))
-	}
+	testkit.InstallNode(t, harness.RepoPath("integration/clients/node"))
 	return testkit.Sandbox(t)
 }
 

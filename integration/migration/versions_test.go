@@ -92,6 +92,7 @@ func TestImportFromEveryVersion(t *testing.T) {
 	const user, password = "replicas", "secret of the replicas"
 	for _, old := range sourceServers(t) {
 		t.Run(old.name, func(t *testing.T) {
+			t.Parallel()
 			c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--masteruser", user, "--masterauth", password}})
 			options := []string{"--appendonly", "yes"}
 			if old.major >= 7 {
@@ -255,9 +256,10 @@ func (s *versionTest) compareAll(what string, origin differential.Origin) {
 			if _, diff := s.Compare(s, inspect); diff != "" {
 				s.Fatalf("%s, database %s: %s", what, db, diff)
 			}
-			ours, redis := s.Do(s, []string{"PTTL", key})
-			if d := ours[0].Int() - redis[0].Int(); d > 100 || d < -100 {
-				s.Errorf("%s, database %s: TTL of %s = %s ms, want %s", what, db, key, ours[0], redis[0])
+			ttl := func(c *testkit.Client) int64 { return c.MustDo(s, "PTTL", key).Int() }
+			const tolerance = 100 // ms between cluster time and the server's clock
+			if before, ours, after := ttl(s.Redis), ttl(s.Holdfast), ttl(s.Redis); ours > before+tolerance || ours < after-tolerance {
+				s.Errorf("%s, database %s: TTL of %s = %d ms, want %d to %d", what, db, key, ours, after, before)
 			}
 		}
 	}
