@@ -12,10 +12,10 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// startProtectedSite starts three nodes with passwords on their data and Sentinel ports.
+// startProtectedSite starts a stable cluster with passwords on its data and Sentinel ports.
 func startProtectedSite(t *testing.T) *site {
 	t.Helper()
-	_, c := deployment.StartHoldfastCluster(t, nil)
+	_, c := deployment.StartHoldfastCluster(t, func(int) []string { return harness.StableFlags() })
 	return &site{Cluster: c, t: t, password: deployment.DataPassword, addr: c.Nodes[0].Addr()}
 }
 
@@ -34,16 +34,20 @@ func restartAll(clean bool, sites ...*site) {
 			n.Start()
 		}
 	}
+	for _, s := range sites {
+		s.master()
+	}
 }
 
 // P1, P8: ioredis, configured with the Sentinel ports of both clusters, keeps writing while an
 // operator sets up a standby, promotes it and fails back, with a restart of all nodes after each
 // step. No acknowledged write is lost or doubled.
 func TestPromotionAndFailbackUnderLoad(t *testing.T) {
+	testkit.SkipIfShort(t)
+	t.Parallel()
 	ioredis := clientlib.Build(t, []clientlib.Library{
 		{Name: "ioredis", Dir: "node", Args: []string{"ioredis-book.js"}, Interval: 5 * time.Millisecond},
 	})[0]
-	t.Parallel()
 	a, b := startProtectedSite(t), startProtectedSite(t)
 	app := clientlib.StartClient(t, ioredis, "writes", slices.Concat(a.Sentinels(), b.Sentinels()), deployment.DefaultCredentials)
 	waitProgress := func(when string) {
@@ -58,9 +62,9 @@ func TestPromotionAndFailbackUnderLoad(t *testing.T) {
 		run  func()
 	}{
 		{"starting the standby", func() { b.follow(a) }},
-		{"the promotion", func() { b.operate(promote) }},
+		{"the promotion", func() { b.waitCurrent(); b.operate(promote) }},
 		{"starting the old primary as the standby", func() { a.follow(b) }},
-		{"the failback", func() { a.operate(promote) }},
+		{"the failback", func() { a.waitCurrent(); a.operate(promote) }},
 		{"starting the standby again", func() { b.follow(a) }},
 	} {
 		step.run()
@@ -80,11 +84,7 @@ func TestPromotionAndFailbackUnderLoad(t *testing.T) {
 // number twice.
 func checkWrites(s *site, acknowledged []int64) {
 	s.t.Helper()
-	var list testkit.Reply
-	eventually(s.t, "the list is read", func() (err error) {
-		list, err = s.try("LRANGE writes 0 -1")
-		return err
-	})
+	list := s.do("LRANGE writes 0 -1")
 	count := map[string]int{}
 	for _, n := range list.Strings() {
 		if count[n]++; count[n] == 2 {

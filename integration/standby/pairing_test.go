@@ -161,6 +161,7 @@ func TestStandbyIgnoresDifferentClusterAtSameAddress(t *testing.T) {
 
 // A collection that exceeds the size limit of a log entry reaches the standby in a full sync.
 func TestStandbyCopiesCollectionAboveEntryLimit(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	a, b := startPair(t)
 	const fields, batch = 36_000, 500 // 1 KB each

@@ -24,7 +24,7 @@ func (s *site) fill() {
 	for i := range 100 {
 		line = append(line, "k"+strconv.Itoa(i), "v")
 	}
-	s.waitReply(strings.Join(line, " "), "+OK")
+	s.do(strings.Join(line, " "))
 }
 
 // P1: a planned promotion keeps all keys and their expire times, and failback copies only the keys
@@ -69,21 +69,21 @@ func TestStandbySurvivesFailovers(t *testing.T) {
 
 	a.inbound.cut()
 	a.master().Kill9()
-	a.waitReply("SET k1 changed", "+OK")
-	a.waitReply("DEL k2", ":0")
+	a.do("SET k1 changed")
+	a.do("DEL k2")
 	a.inbound.heal()
 	b.waitReply("MGET k1 k2", `*[$"changed" $null]`)
 	b.waitCurrent()
-	if copied := b.field("keys-copied"); copied != "1" && copied != "0" { // 0 after a further election
+	if copied := b.field("keys-copied"); copied != "1" {
 		t.Errorf("the standby copied %s keys from the new master, want 1", copied)
 	}
 
 	b.master().Kill9()
-	a.waitReply("SET k3 changed", "+OK")
+	a.do("SET k3 changed")
 	b.operate(promote)
-	a.waitReply("SET k v", "this cluster is fenced")
-	b.waitReply("GET k3", "changed")
-	b.waitReply("DBSIZE", ":99")
+	a.expect("SET k v", "this cluster is fenced")
+	b.expect("GET k3", "changed")
+	b.expect("DBSIZE", ":99")
 }
 
 // P1, P8: if a promotion is interrupted after the primary has fenced itself, the primary accepts
@@ -97,22 +97,15 @@ func TestInterruptedPromotionUnfencesPrimary(t *testing.T) {
 			b.follow(a)
 			b.inbound.cut()
 			a.inbound.cutAfter(`"holds-epoch":true,"writable":false.*\r\n`) // the claim of a promoting standby
-			eventually(t, "the promotion fences the primary", func() error {
-				master := b.master()
-				done := make(chan error, 1)
-				go func() { _, err := b.query(master, "STANDBY", "PROMOTE"); done <- err }()
-				eventually(t, "the promotion starts or fails", func() error {
-					return testkit.Check(len(done) > 0 || a.field("phase") == "fenced", "the primary is not fenced")
-				})
-				if nodes > 1 && a.field("phase") == "fenced" {
-					master.Kill9()
-				}
-				err := <-done
-				if err == nil {
-					t.Fatal("the promotion succeeded without a response from the primary")
-				}
-				return testkit.Check(a.field("phase") == "fenced", "%v", err)
-			})
+			master, done := b.master(), make(chan error, 1)
+			go func() { _, err := b.query(master, "STANDBY", "PROMOTE"); done <- err }()
+			a.waitField("phase", "fenced")
+			if nodes > 1 {
+				master.Kill9()
+			}
+			if err := <-done; err == nil {
+				t.Fatal("the promotion succeeded without a response from the primary")
+			}
 			b.waitField("phase", "following")
 			a.expectFenced()
 
@@ -120,7 +113,7 @@ func TestInterruptedPromotionUnfencesPrimary(t *testing.T) {
 			a.waitReply("SET session bob", "+OK")
 			b.inbound.heal()
 			b.operate(promote)
-			b.waitReply("GET session", "bob")
+			b.expect("GET session", "bob")
 			a.expectFenced()
 		})
 	}
@@ -129,9 +122,8 @@ func TestInterruptedPromotionUnfencesPrimary(t *testing.T) {
 // P1: if one or both clusters lose their master at a random point of a promotion, one of them
 // ends up accepting writes, and no acknowledged write is lost.
 func TestInterruptedPromotionIsAtomic(t *testing.T) {
-	if !testkit.Full() {
-		t.Skip("slow; requires HOLDFAST_FULL=1")
-	}
+	testkit.SkipIfShort(t)
+	t.Parallel()
 	from, to := startSite(t, 3), startSite(t, 3)
 	for round := range 6 {
 		to.follow(from)
@@ -223,9 +215,8 @@ func TestPrimaryWithoutMajorityCountsAsLost(t *testing.T) {
 	a.password, b.password = "secret", "secret"
 	a.start()
 	b.start()
-	a.waitReply("SET session ann", "+OK")
-	eventually(t, "the standby starts", func() error { _, err := b.try("STANDBY START " + a.addr); return err })
-	b.waitField("phase", "following")
+	a.do("SET session ann")
+	b.follow(a)
 
 	a.kill()
 	a.Nodes[0].Start()
@@ -314,6 +305,7 @@ func TestLatestPromotionPrevails(t *testing.T) {
 // P1: a standby whose clock is ahead would expire sessions early, so the preflight check blocks its
 // promotion. The last recorded result counts after the primary is lost and the standby restarts.
 func TestClockSkewBlocksPromotion(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	a, b := startSite(t, 1), newSite(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	if err := os.MkdirAll(b.Nodes[0].DataDir, 0o700); err != nil {

@@ -199,7 +199,7 @@ func restoreFromBeforePairing(a, b *site) {
 // recoverFromStaleNode recovers the primary from the files of a node that missed the last write.
 func recoverFromStaleNode(a, b *site) {
 	b.follow(a)
-	dir, stale := a.Nodes[0].DataDir, a.t.TempDir()+"/data"
+	dir, stale := a.Nodes[0].DataDir, a.Nodes[0].DataDir+".stale"
 	a.kill()
 	if out, err := exec.CommandContext(a.t.Context(), "cp", "-Rp", dir, stale).CombinedOutput(); err != nil {
 		a.t.Fatalf("cp: %s (%v)", out, err)

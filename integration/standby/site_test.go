@@ -24,11 +24,14 @@ type site struct {
 }
 
 // newSite prepares a site whose nodes advertise the ports of its inbound link. It has one node
-// unless opts specifies a size.
+// unless opts specifies a size. It is stable, because an election would make an operator's command
+// fail.
 func newSite(t *testing.T, opts testkit.ClusterOptions) *site {
 	t.Helper()
 	first := testkit.Ports(t)
-	opts.Size = cmp.Or(opts.Size, 1)
+	if opts.Size = cmp.Or(opts.Size, 1); opts.Size > 1 {
+		opts.Args = append(harness.StableFlags(), opts.Args...)
+	}
 	opts.NodeArgs = func(i int) []string { return []string{"--replica-announce-port", strconv.Itoa(first + i)} }
 	s := &site{Cluster: testkit.NewCluster(t, opts), t: t, inbound: newLink(t), addr: testkit.Loopback(first)}
 	for i, n := range s.Nodes {
@@ -100,17 +103,22 @@ func (s *site) queryOnce(n *testkit.Node, args []string) (testkit.Reply, error) 
 	return c.Do(args...)
 }
 
-// master waits for the cluster's master, whether or not the cluster accepts writes.
+// master waits until the cluster has a master, whether or not it accepts writes, and the other
+// running nodes follow it.
 func (s *site) master() (master *testkit.Node) {
 	s.t.Helper()
 	eventually(s.t, "the cluster has a master", func() error {
-		for _, master = range s.Nodes {
-			r, _ := s.query(master, "INFO", "replication") // a node that is down has no fields
-			if info := testkit.ParseInfo(string(r.Text)); info["role"] == "master" || info["holdfast_leader"] == "1" {
-				return nil
+		master = nil
+		for _, i := range s.Alive() {
+			r, err := s.query(s.Nodes[i], "INFO", "replication")
+			switch info := testkit.ParseInfo(string(r.Text)); {
+			case info["role"] == "master" || info["holdfast_leader"] == "1":
+				master = s.Nodes[i]
+			case info["master_link_status"] != "up":
+				return errors.Join(err, fmt.Errorf("%s follows no master", s.Nodes[i].ID))
 			}
 		}
-		return errors.New("no node is the master")
+		return testkit.Check(master != nil, "no node is the master")
 	})
 	return master
 }
@@ -198,18 +206,14 @@ func (s *site) run(line, stdin string) (string, error) {
 	return string(out), err
 }
 
-// operate executes the holdfast command and fails the test unless it succeeds. With several nodes,
-// it repeats a failed command, because a busy machine can cause an election at any time.
-func (s *site) operate(line string) (out string) {
+// operate executes the holdfast command and fails the test unless it succeeds.
+func (s *site) operate(line string) string {
 	s.t.Helper()
-	eventually(s.t, "holdfast "+line, func() (err error) {
-		if out, err = s.run(line, ""); err != nil && len(s.Nodes) == 1 {
-			s.t.Fatalf("holdfast %s: %s", line, out)
-		}
-		// An attempt whose outcome was unknown may have succeeded.
-		repeated := strings.Contains(out, "already replicating") || line == promote && s.field("phase") == "primary"
-		return testkit.Check(err == nil || repeated, "%s", out)
-	})
+	s.master()
+	out, err := s.run(line, "")
+	if err != nil {
+		s.t.Fatalf("holdfast %s: %s (%v)", line, out, err)
+	}
 	return out
 }
 
