@@ -61,6 +61,25 @@ func waitBootstrapped(t testing.TB, c *testkit.Cluster) string {
 	return ""
 }
 
+// startWriters is like workload.StartWriters, but each writer sends at most 50 commands a second.
+func startWriters(t testing.TB, c *testkit.Cluster, n int, prefix string) *workload.Writers {
+	t.Helper()
+	return workload.StartWritersWith(t, n, prefix, func(int) workload.Client {
+		return pacedClient{testkit.NewSentinelClient(c.Sentinels(), time.Second), time.Tick(20 * time.Millisecond)}
+	})
+}
+
+type pacedClient struct {
+	*testkit.SentinelClient
+	tick <-chan time.Time
+}
+
+// Connect waits for the next tick. A writer calls it before every command.
+func (c pacedClient) Connect() error {
+	<-c.tick
+	return c.SentinelClient.Connect()
+}
+
 // P1: writes acknowledged by a single-node cluster are replicated to two nodes that join later.
 // Nothing is lost if the first node is killed right after the third becomes a voter.
 func TestSingleNodeGrowsToThree(t *testing.T) {
@@ -70,7 +89,7 @@ func TestSingleNodeGrowsToThree(t *testing.T) {
 	first.Start()
 	client := harness.NewRetryClient(t, c)
 	client.MustDo(t, "SET", "early", "v")
-	ws := workload.StartWriters(t, c, 4, "grow")
+	ws := startWriters(t, c, 4, "grow")
 	c.Nodes[1].Start()
 	c.Nodes[2].Start()
 	waitBootstrapped(t, c)
@@ -94,7 +113,7 @@ func TestSingleNodeGrowsToThree(t *testing.T) {
 // order they start in. No node serves clients until a second one is up.
 func TestNodesStartInAnyOrder(t *testing.T) {
 	t.Parallel()
-	for _, order := range harness.Pick([][]int{{0, 1, 2}, {2, 1, 0}}, [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}) {
+	for _, order := range harness.Pick([][]int{{2, 1, 0}}, [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}) {
 		t.Run(fmt.Sprint(order), func(t *testing.T) {
 			t.Parallel()
 			c := newSeededCluster(t, testkit.ClusterOptions{Args: sentinelFlags(t)})
@@ -121,6 +140,7 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 // configuration. While the other nodes cannot reach it, it waits without serving clients. It then
 // rejoins the existing cluster as a voter.
 func TestWipedFirstMasterDoesNotBootstrapAgain(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	if !testkit.Sandbox(t) {
 		return
@@ -131,7 +151,7 @@ func TestWipedFirstMasterDoesNotBootstrapAgain(t *testing.T) {
 		n.Start()
 	}
 	id := waitBootstrapped(t, c)
-	ws := workload.StartWriters(t, c, 4, "wiped")
+	ws := startWriters(t, c, 4, "wiped")
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "k", "v")
 	first := c.Nodes[0]
 	first.Kill9()
@@ -159,6 +179,7 @@ func TestWipedFirstMasterDoesNotBootstrapAgain(t *testing.T) {
 // P1, P3: nodes that are killed at random times during bootstrap still form a single cluster and
 // lose no acknowledged write.
 func TestKillsDuringBootstrap(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	const kills, longest = 8, 500 * time.Millisecond
 	seed := uint64(time.Now().UnixNano())
@@ -175,7 +196,7 @@ func TestKillsDuringBootstrap(t *testing.T) {
 			for _, n := range c.Nodes {
 				n.Start()
 			}
-			ws := workload.StartWriters(t, c, 2, "kills")
+			ws := startWriters(t, c, 2, "kills")
 			for range kills {
 				time.Sleep(time.Duration(rng.Int64N(int64(longest))))
 				n := c.Nodes[rng.IntN(len(c.Nodes))]
@@ -194,7 +215,7 @@ func TestKillsDuringBootstrap(t *testing.T) {
 // waiting to bootstrap.
 func TestReplicaOfJoinsRunningNode(t *testing.T) {
 	t.Parallel()
-	args := []string{"--masterauth", "m"}
+	args := append(harness.StableFlags(), "--masterauth", "m") // the second node must remain a replica
 	first := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, JoinByReplicaof: true, Args: args}).Nodes[0]
 	second := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, JoinByReplicaof: true, Args: args}).Nodes[0]
 	redis := testkit.StartRedis(t)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
-	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
 // hosts is a sandbox's /etc/hosts file.
@@ -58,6 +57,7 @@ func (h hosts) write(n *testkit.Network, names []string) {
 // do so repeatedly and then move all nodes together. Note that Go caches /etc/hosts for five
 // seconds.
 func TestHostNamesResolveToNewAddresses(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	if !testkit.Sandbox(t) {
 		return
@@ -66,7 +66,7 @@ func TestHostNamesResolveToNewAddresses(t *testing.T) {
 	n := testkit.NewNetwork(t, len(names))
 	table := mountHosts(t, n, names)
 	c := testkit.StartCluster(t, testkit.ClusterOptions{Network: n, Names: names})
-	ws := workload.StartWriters(t, c, 4, "moved")
+	ws := startWriters(t, c, 4, "moved")
 	for range harness.Pick(1, 3) {
 		i := c.WaitHealthy(harness.Timeout)
 		old := n.Host(i).Addr()

@@ -205,7 +205,10 @@ func (l *layout) waitReadable(id string) {
 func (l *layout) shell(line string) (output string, err error) {
 	l.t.Helper()
 	cmd := exec.CommandContext(l.t.Context(), "sh", "-c", `holdfast() { "$BINARY" "$@"; }; `+line)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "BINARY=" + testkit.Binary(l.t), "REDISCLI_AUTH=" + deployment.DataPassword}
+	cmd.Env = []string{
+		"PATH=" + os.Getenv("PATH"), "LD_LIBRARY_PATH=" + os.Getenv("LD_LIBRARY_PATH"), // for an unpacked redis-cli
+		"BINARY=" + testkit.Binary(l.t), "REDISCLI_AUTH=" + deployment.DataPassword,
+	}
 	err = l.network.Host(l.nodes[l.master()].index).Do(func() error {
 		out, err := cmd.CombinedOutput()
 		output = string(out)

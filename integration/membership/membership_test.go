@@ -13,32 +13,10 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// retryOnMaster retries a command on the master until the command succeeds or done returns true.
-func retryOnMaster(t testing.TB, nodes []*testkit.Node, done func(addr string) bool, args ...string) {
-	t.Helper()
-	c := &testkit.Cluster{Nodes: nodes}
-	testkit.Eventually(t, harness.Timeout, strings.Join(args, " "), func() error {
-		at, err := c.FindMaster()
-		if err != nil {
-			return err
-		}
-		addr := nodes[at].Addr()
-		if done(addr) {
-			return nil
-		}
-		client, err := testkit.Dial(addr, harness.Timeout)
-		if err != nil {
-			return err
-		}
-		defer client.Close()
-		_, err = client.Do(args...)
-		return err
-	})
-}
-
 // P1: while its two peers are down, a wiped node neither bootstraps a cluster nor serves clients.
 // It logs what it is waiting for. When the peers return, it rejoins them and no data is lost.
 func TestWipedNodeAloneDoesNotBootstrap(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "precious", "v")
@@ -133,20 +111,14 @@ func TestRecoveryFromLostQuorum(t *testing.T) {
 // A removed member can be added again once its data directory is wiped.
 func TestRemovedMemberCanBeAddedAgain(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
-	gone := c.Nodes[(c.WaitMaster(harness.Timeout)+1)%3]
-	member := func(want bool) func(addr string) bool {
-		return func(addr string) bool {
-			found, err := harness.MemberRoles(addr)
-			return err == nil && (found[gone.ID] != "") == want
-		}
-	}
-	retryOnMaster(t, c.Nodes, member(false), "RAFT", "REMOVE", gone.ID)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	master, gone := harness.DialMaster(t, c), c.Nodes[(c.WaitMaster(harness.Timeout)+1)%3]
+	master.MustDo(t, "RAFT", "REMOVE", gone.ID)
 	gone.WaitExit(harness.Timeout)
 	if err := os.RemoveAll(gone.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	retryOnMaster(t, c.Nodes, member(true), "RAFT", "ADD", gone.ID, testkit.Loopback(gone.RaftPort))
+	master.MustDo(t, "RAFT", "ADD", gone.ID, testkit.Loopback(gone.RaftPort))
 	gone.Start()
 	harness.WaitVoters(t, c.Nodes...)
 }

@@ -38,6 +38,7 @@ func TestScaleGuideGrowsAndShrinks(t *testing.T) {
 
 // P1: five nodes survive two failures, and a third once the failed nodes have been removed.
 func TestScaleGuideFiveNodes(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	if !testkit.Sandbox(t) {
 		return
@@ -58,6 +59,7 @@ func TestScaleGuideFiveNodes(t *testing.T) {
 
 // P1: a new node replaces the master, and the other nodes restart with their old peer list.
 func TestScaleGuideReplacesANode(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	if !testkit.Sandbox(t) {
 		return
@@ -119,10 +121,13 @@ func TestScaleGuideReadReplica(t *testing.T) {
 }
 
 func TestScaleGuideThreeSitesOfThreeNodes(t *testing.T) {
+	t.Parallel()
 	testThreeSites(t, "Add or remove nodes", "three nodes")
 }
 
 func TestScaleGuideThreeSitesOfFiveNodes(t *testing.T) {
+	testkit.SkipIfShort(t)
+	t.Parallel()
 	testThreeSites(t, "Five nodes", "five nodes")
 }
 
@@ -130,7 +135,6 @@ func TestScaleGuideThreeSitesOfFiveNodes(t *testing.T) {
 // master, even if it is the only node that can win the election.
 func testThreeSites(t *testing.T, peersSection, size string) {
 	t.Helper()
-	t.Parallel()
 	if !testkit.Sandbox(t) {
 		return
 	}
