@@ -43,7 +43,7 @@ func TestGuaranteesHoldUnderRandomFaults(t *testing.T) {
 	t.Logf("seed %d: %+v", *seed, cfg)
 	var network *testkit.Network
 	if err := testkit.CheckNamespaces(t.Context()); err != nil && !testkit.Full() {
-		t.Logf("omitting partitions, because namespaces are unavailable: %v", err)
+		t.Run("partitions", func(t *testing.T) { testkit.Unavailable(t, "omitting partitions, which need namespaces: %v", err) })
 	} else if testkit.Sandbox(t) {
 		network = testkit.NewNetwork(t, cfg.nodes)
 	} else {

@@ -23,6 +23,7 @@ func TestPartitionLosesNoWritesInHoldfast(t *testing.T) {
 
 // Redis loses writes in the same scenario, which shows that the scenario can detect a loss.
 func TestPartitionLosesWritesInRedis(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	if !testkit.Sandbox(t) {
 		return
@@ -34,9 +35,8 @@ func TestPartitionLosesWritesInRedis(t *testing.T) {
 
 // Redis still loses writes with the strictest settings that tolerate a node failure.
 func TestPartitionLosesWritesInRedisWithMinReplicas(t *testing.T) {
-	if !testkit.Full() {
-		t.Skip("runs only with HOLDFAST_FULL=1")
-	}
+	testkit.SkipIfShort(t)
+	t.Parallel()
 	if !testkit.Sandbox(t) {
 		return
 	}
