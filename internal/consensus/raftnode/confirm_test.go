@@ -86,7 +86,8 @@ func TestStaleResponsesNeverConfirmDeposedLeader(t *testing.T) {
 		c := startCluster(t, nil)
 		old := c.leader()
 		rest := c.others(old)
-		// Probes still reach the followers, but their responses are held back until after the election.
+		// Probes still reach the followers, but their responses are held back until after the
+		// election.
 		for _, m := range rest {
 			c.wires.hold(m.id, old.id)
 		}

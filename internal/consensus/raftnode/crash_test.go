@@ -20,11 +20,13 @@ import (
 // P1: a single node restarts with every acknowledged write if it is killed at any step of its first
 // start, an append, a snapshot or a log truncation.
 func TestSingleNodeSurvivesKillAtAnyStep(t *testing.T) {
+	t.Parallel()
 	for _, store := range []string{raftnode.LogStoreWAL, raftnode.LogStoreBolt} {
 		if testing.Short() && store == raftnode.LogStoreBolt {
 			continue
 		}
 		t.Run(store, func(t *testing.T) {
+			t.Parallel()
 			o := childTask{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Store: store, Rounds: 1}
 			forEachState(t, crashStates(t, o, never), func(dir string) error {
 				o := o
@@ -172,9 +174,8 @@ func laggingNode(t *testing.T, store string) (*testCluster, childTask) {
 	c.put("k", "old")
 	c.awaitValue(m, "k", "old")
 	c.kill(m.id)
-	l := c.leader()
-	for range 300 {
-		l.node.Apply([]byte("k=new"), time.Second)
+	for range 30 { // more entries than Raft retains
+		c.put("k", "new")
 	}
 	c.put("last", "1")
 	for _, m := range c.live() {
@@ -321,6 +322,9 @@ func TestLeaveResumesAfterAnyStep(t *testing.T) {
 // P1, P3: if an initial master is killed at any step while bootstrapping with a second node, it
 // resumes the bootstrap with the same node.
 func TestBootstrapResumesAfterAnyStep(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts a node from many crash states")
+	}
 	t.Parallel()
 	hasIdentity := func(m *member, substr string) func() bool {
 		return func() bool {

@@ -47,6 +47,10 @@ func filesContaining(dir, text string) (list []string, err error) {
 // P1, P7: if an encrypted node is killed at any step, none of its files contain plaintext, and it
 // restarts with every acknowledged write.
 func TestEncryptedNodeLeaksNothingAtAnyStep(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts a node from many crash states")
+	}
+	t.Parallel()
 	o := childTask{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Rounds: 1, Key: mustKey(t, "\x01")}
 	forEachState(t, crashStates(t, o, never), func(dir string) error { return restartEncrypted(o, dir) })
 }
@@ -69,8 +73,13 @@ func restartEncrypted(o childTask, dir string) error {
 // P1: if "holdfast rekey" is killed at any step, the node either starts with the new key or tells
 // the operator to rerun the command. Afterward, no file contains plaintext.
 func TestRekeySurvivesKillAtAnyStep(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts a node from many crash states")
+	}
+	t.Parallel()
 	for _, store := range []string{raftnode.LogStoreWAL, raftnode.LogStoreBolt} {
 		t.Run(store, func(t *testing.T) {
+			t.Parallel()
 			o := childTask{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Store: store, Rounds: 1}
 			simulate(t, func(t *testing.T) {
 				m := &member{id: o.ID, wires: newWires(), cfg: o.config()}

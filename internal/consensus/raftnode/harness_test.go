@@ -1,6 +1,7 @@
 package raftnode_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -252,14 +253,12 @@ func (c *testCluster) makeLeader(m *member) {
 	}
 }
 
-// smallVolume reports a small disk, which leads to small log segments and a faster startup.
-func smallVolume() (datadir.Volume, error) { return datadir.Volume{Size: 256 << 20}, nil }
+// testSegment is the size of a log segment. Small segments make startup cheap.
+const testSegment = 256 << 10
 
 func (m *member) start() error {
 	m.fsm = &machine{data: map[string]string{}}
-	if m.cfg.Space.Volume == nil {
-		m.cfg.Space.Volume = smallVolume
-	}
+	m.cfg.Log.SegmentBytes = cmp.Or(m.cfg.Log.SegmentBytes, testSegment)
 	if m.cfg.Clock == nil {
 		m.cfg.Clock = testClock{}
 	}

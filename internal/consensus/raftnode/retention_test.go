@@ -268,7 +268,7 @@ func TestNodeStartsWithoutOldSegments(t *testing.T) {
 			return list // ordered by first index
 		}
 		ready()
-		value := strings.Repeat("x", 4<<20)
+		value := strings.Repeat("x", testSegment)
 		for i := 0; len(files()) < 3; i++ {
 			if err := m.node.Apply(fmt.Appendf(nil, "k=%d %s", i, value), waitTimeout).Error(); err != nil {
 				t.Fatal(err)
