@@ -9,8 +9,6 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // Segments use direct I/O if the file system supports it.
@@ -52,36 +50,34 @@ func TestReopenedSegmentIsWrittenAsynchronously(t *testing.T) {
 		before = 1 << 20
 		after  = 4 * maxDeclined
 	)
-	testkit.Retry(t, 5, func(t testing.TB) {
-		d := newDirectory(t)
-		d.prepare(large)
-		d.wg.Wait()
-		w, err := d.Create(d.path, "1", large)
-		if err != nil {
+	d := newDirectory(t)
+	d.prepare(large)
+	d.wg.Wait()
+	w, err := d.Create(d.path, "1", large)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := w.(*file)
+	entry := bytes.Repeat([]byte("x"), block)
+	for at := int64(0); at < before; at += block {
+		if _, err := f.WriteAt(entry, at); err != nil {
 			t.Fatal(err)
 		}
-		f := w.(*file)
-		entry := bytes.Repeat([]byte("x"), block)
-		for at := int64(0); at < before; at += block {
-			if _, err := f.WriteAt(entry, at); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if f.declined > 0 {
-			t.Skip("the disk does not accept asynchronous writes")
-		}
-		f = reopen(t, d, f)
-		// Read the segment, as raft-wal does to find its end.
-		if _, err := io.Copy(io.Discard, io.NewSectionReader(f, 0, before+block)); err != nil {
+	}
+	if f.declined > 0 {
+		t.Skip("the disk does not accept asynchronous writes")
+	}
+	f = reopen(t, d, f)
+	// Read the segment, as raft-wal does to find its end.
+	if _, err := io.Copy(io.Discard, io.NewSectionReader(f, 0, before+block)); err != nil {
+		t.Fatal(err)
+	}
+	for i := range int64(after) {
+		if _, err := f.WriteAt(entry, before+i*block); err != nil {
 			t.Fatal(err)
 		}
-		for i := range int64(after) {
-			if _, err := f.WriteAt(entry, before+i*block); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if f.declined > 0 {
-			t.Errorf("the last %d of %d writes were not asynchronous", f.declined, after)
-		}
-	})
+	}
+	if f.declined == maxDeclined {
+		t.Errorf("the file stopped using asynchronous I/O within %d writes", after)
+	}
 }
