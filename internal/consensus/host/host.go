@@ -6,8 +6,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"reflect"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/consensus/loglimit"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -34,6 +37,7 @@ type Host struct {
 	Stop  context.CancelCauseFunc // cancels Ctx; only the first cause is recorded
 	Tasks sync.WaitGroup          // the node's goroutines, including connection handlers
 
+	RaftStopped   chan struct{} // closed when Raft has shut down
 	RefreshWanted chan struct{} // signaled by RefreshView
 	PingTick      wake.Signal   // broadcast every PingInterval
 
@@ -42,7 +46,7 @@ type Host struct {
 
 // New returns the host of a node whose Raft instance has not started yet.
 func New(cfg Config) *Host {
-	h := &Host{Config: cfg, Limited: loglimit.New(cfg.Log), RefreshWanted: make(chan struct{}, 1)}
+	h := &Host{Config: cfg, Limited: loglimit.New(cfg.Log), RaftStopped: make(chan struct{}), RefreshWanted: make(chan struct{}, 1)}
 	h.Ctx, h.Stop = context.WithCancelCause(context.Background())
 	return h
 }
@@ -90,6 +94,22 @@ func (h *Host) Background(timeout time.Duration, f func() error, done func(error
 			done(ErrStopped)
 		}
 	})
+}
+
+// FailOnStop returns f, modified so that it fails once Raft has shut down. It must be called before
+// f.Error.
+//
+// Raft never resolves the future of an entry that is queued, or committed but not yet applied, at
+// shutdown, so the waiting goroutine would outlive the node. Raft's futures have an exported
+// ShutdownCh field for this purpose, but Raft rarely sets it, and their types are unexported.
+func (h *Host) FailOnStop(f raft.Future) raft.Future {
+	if v := reflect.Indirect(reflect.ValueOf(f)); v.Kind() == reflect.Struct {
+		stopped := reflect.ValueOf(h.RaftStopped)
+		if field := v.FieldByName("ShutdownCh"); field.CanSet() && field.Type() == stopped.Type() {
+			field.Set(stopped)
+		}
+	}
+	return f
 }
 
 // ErrStopped is returned for operations on a node that has stopped.

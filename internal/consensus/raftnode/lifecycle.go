@@ -18,8 +18,7 @@ type lifecycle struct {
 	closed  bool
 	err     error // result of Close
 
-	unfinished  atomic.Int32  // number of components that have not finished shutting down
-	raftStopped chan struct{} // closed when Raft has shut down
+	unfinished atomic.Int32 // number of components that have not finished shutting down
 }
 
 // Run runs the node until ctx is canceled or a fatal error occurs. It may be called only once.
@@ -39,7 +38,7 @@ func (n *Node) Run(ctx context.Context) error {
 	<-n.host.Ctx.Done()
 	err := n.shutdown()
 	if err == nil {
-		close(n.lifecycle.raftStopped)
+		close(n.host.RaftStopped)
 	}
 	return errors.Join(n.host.Cause(), err)
 }

@@ -78,7 +78,6 @@ func Open(cfg Config) (*Node, error) {
 	})
 	n := &Node{cfg: cfg, host: h, hclog: loglimit.Raft(cfg.Logger), promise: leadership.NewPromise(h)}
 	n.disk = &diskLatency{host: h, cfg: &n.cfg}
-	n.lifecycle.raftStopped = make(chan struct{})
 	if err := n.openStore(); err != nil {
 		return nil, err
 	}
@@ -214,7 +213,7 @@ func (n *Node) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 		return failedFuture{raft.ErrNotLeader}
 	}
 	f := r.Apply(cmd, timeout)
-	n.failOnStop(f)
+	n.host.FailOnStop(f)
 	return f
 }
 

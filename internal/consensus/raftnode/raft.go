@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"reflect"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -109,25 +108,6 @@ func (n *Node) newRaft(trans raft.Transport, restored bool) (r *raft.Raft, err e
 		return nil, fmt.Errorf("start Raft: %w", err)
 	}
 	return r, nil
-}
-
-// failOnStop makes a pending future of an ephemeral node fail once Raft has shut down. It must be
-// called before f.Error.
-//
-// Raft never resolves the future of an entry that is committed but not yet applied at shutdown, so
-// the waiting goroutine leaks, which fails any test that checks for leaks. Raft's futures have an
-// exported ShutdownCh field for this purpose, but Raft does not set it for log entries, and their
-// type is unexported. Durable nodes avoid the cost of reflection on their write path.
-func (n *Node) failOnStop(f raft.Future) {
-	if !n.cfg.Ephemeral {
-		return
-	}
-	if v := reflect.Indirect(reflect.ValueOf(f)); v.Kind() == reflect.Struct {
-		stopped := reflect.ValueOf(n.lifecycle.raftStopped)
-		if field := v.FieldByName("ShutdownCh"); field.CanSet() && field.Type() == stopped.Type() {
-			field.Set(stopped)
-		}
-	}
 }
 
 type hookedStore struct {

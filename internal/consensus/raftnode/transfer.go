@@ -131,7 +131,7 @@ func (n *Node) Transfer(ctx context.Context, id string) error {
 	}
 	n.host.Log.Info("transferring leadership", "to", id)
 	return awaitFuture(ctx, func() error {
-		return r.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id)).Error()
+		return n.host.FailOnStop(r.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id))).Error()
 	})
 }
 
@@ -147,11 +147,7 @@ func (n *Node) AwaitTransferEnd(ctx context.Context) error {
 		return raft.ErrNotLeader
 	}
 	for {
-		err := awaitFuture(ctx, func() error {
-			f := r.Barrier(n.host.ContactWindow())
-			n.failOnStop(f)
-			return f.Error()
-		})
+		err := awaitFuture(ctx, func() error { return n.host.FailOnStop(r.Barrier(n.host.ContactWindow())).Error() })
 		switch {
 		case !errors.Is(err, raft.ErrLeadershipTransferInProgress):
 			return err

@@ -131,7 +131,7 @@ func (c *change) updateAddress(m roster.Member) {
 // may never resolve, in which case the outcome is unknown.
 func (c *change) commit(ctx context.Context, what, id string, f func(r *raft.Raft) raft.IndexFuture) error {
 	done := make(chan error, 1)
-	c.cfg.Host.Background(changeTimeout, func() error { return f(c.raft).Error() }, func(err error) { done <- err })
+	c.cfg.Host.Background(changeTimeout, func() error { return c.cfg.Host.FailOnStop(f(c.raft)).Error() }, func(err error) { done <- err })
 	var err error
 	select {
 	case err = <-done:
