@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 	"github.com/holdfast/holdfast/internal/ops/limits"
@@ -24,7 +25,7 @@ func Rekey(cfg *config.Config, log *slog.Logger, oldKeyFile string) (report stri
 	if cfg.Ephemeral {
 		return "", errEphemeral
 	}
-	report, err = datadir.Rekey(&datadir.Options{Dir: cfg.Dir, EncryptionKeyFile: cfg.EncryptionKeyFile, Logger: log}, oldKeyFile)
+	report, err = datadir.Rekey(&datadir.Options{Dir: cfg.Dir, LogDriver: logstore.Driver{}, EncryptionKeyFile: cfg.EncryptionKeyFile, Logger: log}, oldKeyFile)
 	if err != nil {
 		return "", err
 	}
@@ -119,7 +120,7 @@ func stoppedOptions(cfg *config.Config, log *slog.Logger) (*datadir.Options, err
 	c := raftnode.Config{
 		NodeID: own.NodeID, Dir: cfg.Dir, Advertise: own.AdvertisedRaft(), Secret: cfg.ClusterSecret, Password: cfg.NodePassword(), Join: cfg.Join,
 		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
-		Log: raftnode.LogConfig{Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
+		Log: raftnode.LogConfig{Driver: logstore.Driver{}, Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
 		// The FSM is used only to verify that the snapshot can be restored.
 		FSM: raftfsm.New(raftfsm.Config{Store: store.New(cfg.Databases), Lookup: table.ByName, Clock: clock.System{}, Log: log}),
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/compaction"
 	"github.com/holdfast/holdfast/internal/consensus/crashloop"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/consensus/probe"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
@@ -142,7 +143,7 @@ func (n *Node) bootstrapConfig(cfg *config.Config) raftnode.Config {
 		Secret:            cfg.ClusterSecret,
 		Password:          cfg.NodePassword(),
 		ElectionTimeout:   cfg.ElectionTimeout,
-		Log:               raftnode.LogConfig{Store: cfg.LogStore},
+		Log:               raftnode.LogConfig{Driver: logstore.Driver{}, Store: cfg.LogStore},
 	}
 	if cfg.ReplicaOf != "" {
 		c.Discover = n.findCluster

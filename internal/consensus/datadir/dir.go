@@ -38,6 +38,7 @@ type Options struct {
 	Password          string // used to derive the initial secret if Secret is empty
 	EncryptionKeyFile string // master key file; "" for no encryption at rest
 
+	LogDriver    raftlog.Driver
 	LogStore     string // raftlog.WAL or raftlog.Bolt
 	SegmentBytes int    // size of a log segment; 0 derives it from the volume
 	Space        SpaceConfig
@@ -142,7 +143,7 @@ func (s *Dir) openFiles(log *raftlog.Config, onStable func(*raftlog.Stable) erro
 	}
 	size := cmp.Or(s.opts.SegmentBytes, segmentSize(s.opts.Space.volumeOf(s.dir.raftPath())))
 	openLog := func() (raftlog.Store, error) {
-		return raftlog.OpenStore(s.opts.LogStore, s.dir.raftPath(), size, s.key, logger.ResetNamed(loglimit.LogStoreName))
+		return s.opts.LogDriver.Open(s.opts.LogStore, s.dir.raftPath(), size, logger.ResetNamed(loglimit.LogStoreName))
 	}
 	disk, err := openLog()
 	if err != nil && s.dropLostSegments() {
@@ -151,8 +152,8 @@ func (s *Dir) openFiles(log *raftlog.Config, onStable func(*raftlog.Stable) erro
 	if err != nil {
 		return fmt.Errorf("log: %w", err)
 	}
-	if s.Disk = disk; s.opts.WrapStore != nil {
-		s.Disk = s.opts.WrapStore(disk)
+	if s.Disk = raftlog.WithIntegrity(disk, s.key); s.opts.WrapStore != nil {
+		s.Disk = s.opts.WrapStore(s.Disk)
 	}
 	s.Logs = raftlog.New(s.Disk, *log)
 	return nil
@@ -298,7 +299,7 @@ func (s *Dir) dropLostSegments() bool {
 	if err != nil || len(list) == 0 {
 		return false
 	}
-	lost, err := raftlog.DropLostSegments(s.dir.raftPath(), list[0].Index+1)
+	lost, err := s.opts.LogDriver.DropLostSegments(s.dir.raftPath(), list[0].Index+1)
 	if lost > 0 && err == nil {
 		s.log.Warn("old log segments are missing or corrupt; the node can start, but point-in-time recovery to an earlier time is no longer possible", "files", lost)
 	}

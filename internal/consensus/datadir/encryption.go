@@ -72,7 +72,7 @@ func Rekey(opts *Options, oldKeyFile string) (report string, err error) {
 		log.Warn("not enough disk space to rewrite all files; dropping the history retained for point-in-time recovery")
 	}
 	done, err := raftlog.Rekey(raftlog.RekeyOptions{
-		Dir: dir.raftPath(), SegmentBytes: segmentSize(volumeOf(dir.raftPath())), Log: loglimit.Raft(log), Lean: lean, Old: old, New: next,
+		Driver: opts.LogDriver, Dir: dir.raftPath(), SegmentBytes: segmentSize(volumeOf(dir.raftPath())), Log: loglimit.Raft(log), Lean: lean, Old: old, New: next,
 	})
 	if err == nil && next != nil {
 		err = dir.rewriteSecrets(next, true)

@@ -30,7 +30,7 @@ var ErrNoNode = errors.New("no cluster member data")
 
 // OpenHistory opens the data directory dir. keyFile is the path of the master key, or "" if the
 // files are not encrypted. The node cannot start until the History is closed.
-func OpenHistory(dir, keyFile string, log *slog.Logger) (*History, error) {
+func OpenHistory(d raftlog.Driver, dir, keyFile string, log *slog.Logger) (*History, error) {
 	id, err := (&directory{path: dir}).loadIdentity()
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !id.HasCluster() {
 		return nil, fmt.Errorf("%s contains %w", dir, ErrNoNode)
@@ -46,7 +46,7 @@ func OpenHistory(dir, keyFile string, log *slog.Logger) (*History, error) {
 	if h.lock, err = lockForReading(dir); err != nil {
 		return nil, err
 	}
-	h.History, err = raftlog.OpenHistory(id.LogStore, filepath.Join(dir, raftDir), master, loglimit.Raft(cmp.Or(log, slog.New(slog.DiscardHandler))))
+	h.History, err = raftlog.OpenHistory(d, id.LogStore, filepath.Join(dir, raftDir), master, loglimit.Raft(cmp.Or(log, slog.New(slog.DiscardHandler))))
 	if err != nil {
 		return nil, errors.Join(err, h.unlock())
 	}

@@ -84,7 +84,7 @@ func (l diskLog) IsMonotonic() bool {
 // read reads an entry without verifying its checksum. A decoding failure or a wrong index is
 // reported as ErrCorrupt. System call errors are returned unchanged.
 func (l diskLog) read(index uint64, into *raft.Log) error {
-	err := recoverCorrupt(func() error { return l.GetLog(index, into) })
+	err := RecoverCorrupt(func() error { return l.GetLog(index, into) })
 	var errno syscall.Errno
 	switch {
 	case err == nil && into.Index != index:
@@ -121,9 +121,9 @@ func isNotFound(err error) bool {
 	return errors.Is(err, raft.ErrLogNotFound) || err != nil && err.Error() == raft.ErrLogNotFound.Error()
 }
 
-// recoverCorrupt calls f, which reads bbolt files. On a corrupt file bbolt panics or reads out of
-// bounds; recoverCorrupt converts both into an error.
-func recoverCorrupt(f func() error) (err error) {
+// RecoverCorrupt calls f, which reads bbolt files. On a corrupt file bbolt panics or reads out of
+// bounds; RecoverCorrupt converts both into an error.
+func RecoverCorrupt(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {

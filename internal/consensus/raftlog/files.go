@@ -11,19 +11,20 @@ import (
 const (
 	stableFile  = "stable.db"
 	snapshotDir = "snapshots" // chosen by hashicorp/raft
-	boltFile    = "log.db"
-	walDir      = "wal"
-	keyFile     = "key.json" // exists only with encryption at rest
+	keyFile     = "key.json"  // exists only with encryption at rest
 
-	unfinishedSuffix = ".tmp"
+	BoltFile         = "log.db"
+	WALDir           = "wal"
+	WALCopyDir       = "unsealed" // below WALDir, while a tail segment is copied
+	UnfinishedSuffix = ".tmp"     // marks a file that Clean removes
 )
 
 // leftovers holds glob patterns for the temporary files that a killed process can leave behind,
 // other than unfinished snapshots. Package walfs removes its own preallocated segment.
 var leftovers = []string{
-	"*" + unfinishedSuffix, // temporary copies of the bbolt and stable files
-	snapshotDir + "/*/*" + unfinishedSuffix,
-	walDir + "/" + copyDir,
+	"*" + UnfinishedSuffix, // temporary copies of the bbolt and stable files
+	snapshotDir + "/*/*" + UnfinishedSuffix,
+	WALDir + "/" + WALCopyDir,
 }
 
 // Clean removes the temporary files that a killed process left in the Raft directory.

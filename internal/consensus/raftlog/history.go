@@ -10,9 +10,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"github.com/hashicorp/raft-wal/metadb"
-	"github.com/hashicorp/raft-wal/segment"
 
 	"github.com/holdfast/holdfast/internal/security/seal"
 )
@@ -30,7 +27,7 @@ type History struct {
 
 // OpenHistory opens the Raft directory dir, whose log store is of the given kind. master is the
 // master key, or nil if the files are not encrypted. The caller must call Close.
-func OpenHistory(kind, dir string, master *seal.Key, log hclog.Logger) (*History, error) {
+func OpenHistory(d Driver, kind, dir string, master *seal.Key, log hclog.Logger) (*History, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
@@ -40,13 +37,13 @@ func OpenHistory(kind, dir string, master *seal.Key, log hclog.Logger) (*History
 		return nil, err
 	}
 	h := &History{tmpDir: tmpDir}
-	if err := h.open(kind, dir, master, log); err != nil {
+	if err := h.open(d, kind, dir, master, log); err != nil {
 		return nil, errors.Join(err, h.Close())
 	}
 	return h, nil
 }
 
-func (h *History) open(kind, dir string, master *seal.Key, log hclog.Logger) error {
+func (h *History) open(d Driver, kind, dir string, master *seal.Key, log hclog.Logger) error {
 	if _, found, err := DetectFiles(dir); err != nil || !found {
 		return errors.Join(err, fmt.Errorf("%s contains no Raft log", dir))
 	}
@@ -60,22 +57,26 @@ func (h *History) open(kind, dir string, master *seal.Key, log hclog.Logger) err
 	if h.snapshots, err = OpenSnapshots(h.tmpDir, key, log); err != nil {
 		return err
 	}
-	disk, err := h.openLog(kind, dir, log)
+	list, err := h.snapshots.List()
+	if err != nil {
+		return err
+	}
+	needed := uint64(0)
+	if len(list) > 0 {
+		needed = list[0].Index + 1
+	}
+	disk, err := d.OpenReadOnly(kind, dir, h.tmpDir, needed, log)
 	if err != nil {
 		return fmt.Errorf("log: %w", err)
 	}
-	h.log = withIntegrity(disk, key)
-	return h.findRange()
+	h.log = WithIntegrity(disk, key)
+	return h.findRange(list)
 }
 
 // findRange sets the range of entries that can be replayed to reach the newest state. The range is
 // empty if the node stopped while installing a snapshot from the leader, because the log then ends
 // before the snapshot or conflicts with it.
-func (h *History) findRange() error {
-	list, err := h.snapshots.List()
-	if err != nil {
-		return err
-	}
+func (h *History) findRange(list []*raft.SnapshotMeta) (err error) {
 	if h.first, err = h.log.FirstIndex(); err != nil {
 		return err
 	}
@@ -106,72 +107,13 @@ func (h *History) link(dir string) error {
 	files, err := fs.Glob(os.DirFS(filepath.Join(dir, snapshotDir)), "*/*")
 	for _, file := range files {
 		name := filepath.Dir(file)
-		if !snapshotName.MatchString(name) || strings.HasSuffix(name, unfinishedSuffix) {
+		if !snapshotName.MatchString(name) || strings.HasSuffix(name, UnfinishedSuffix) {
 			continue
 		}
 		to := filepath.Join(h.tmpDir, snapshotDir)
 		err = errors.Join(err, os.MkdirAll(filepath.Join(to, name), 0o700), os.Symlink(filepath.Join(dir, snapshotDir, file), filepath.Join(to, file)))
 	}
 	return err
-}
-
-func (h *History) openLog(kind, dir string, log hclog.Logger) (Store, error) {
-	if kind == Bolt {
-		path := filepath.Join(dir, boltFile)
-		if err := checkBolt(path); err != nil {
-			return nil, err
-		}
-		options := boltOptions()
-		options.ReadOnly = true
-		return raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options, MsgpackUseNewTimeFormat: true})
-	}
-	from, to := filepath.Join(dir, walDir), filepath.Join(h.tmpDir, walDir)
-	if err := linkSegments(from, to); err != nil {
-		return nil, err
-	}
-	disk, err := openWAL(to, copyBytes, log)
-	list, otherErr := h.snapshots.List()
-	if err == nil || otherErr != nil || len(list) == 0 {
-		return disk, err
-	}
-	if lost, otherErr := DropLostSegments(h.tmpDir, list[0].Index+1); lost == 0 || otherErr != nil {
-		return nil, errors.Join(err, otherErr)
-	}
-	return openWAL(to, copyBytes, log)
-}
-
-// linkSegments symlinks the sealed segments. It copies the segment list and the tail segment
-// instead, because the store may modify them.
-func linkSegments(from, to string) error {
-	err := errors.Join(os.Mkdir(to, 0o700), copyFile(filepath.Join(to, metadb.FileName), filepath.Join(from, metadb.FileName)))
-	if err != nil {
-		return err
-	}
-	var list segmentList
-	state, err := list.Load(to)
-	if err = errors.Join(err, list.Close()); err != nil {
-		return err
-	}
-	for _, s := range state.Segments {
-		name := segment.FileName(s)
-		if s.SealTime.IsZero() {
-			err = copyFile(filepath.Join(to, name), filepath.Join(from, name))
-		} else {
-			err = os.Symlink(filepath.Join(from, name), filepath.Join(to, name))
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the tail is listed before it is created
-			return err
-		}
-	}
-	return nil
-}
-
-func copyFile(to, from string) error {
-	data, err := os.ReadFile(from) //nolint:gosec // a file of a few MiB in the data directory
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(to, data, 0o600) //nolint:gosec // in the private temporary directory
 }
 
 // Snapshots returns the snapshot store, for listing and opening snapshots.

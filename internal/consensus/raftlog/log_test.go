@@ -25,12 +25,23 @@ const encrypted = " encrypted"
 
 var testKey = seal.NewKey()
 
+// TestDriver is set by the external test package, because package logstore imports this one.
+var TestDriver Driver
+
+func openWithKey(kind, dir string, key *seal.Key) (Store, error) {
+	disk, err := TestDriver.Open(kind, dir, segmentBytes, hclog.NewNullLogger())
+	if err != nil {
+		return nil, err
+	}
+	return WithIntegrity(disk, key), nil
+}
+
 func openStore(kind, dir string) (Store, error) {
 	kind, withKey := strings.CutSuffix(kind, encrypted)
 	if withKey {
-		return OpenStore(kind, dir, segmentBytes, testKey, hclog.NewNullLogger())
+		return openWithKey(kind, dir, testKey)
 	}
-	return OpenStore(kind, dir, segmentBytes, nil, hclog.NewNullLogger())
+	return openWithKey(kind, dir, nil)
 }
 
 func mustStore(t *testing.T, kind, dir string) Store {

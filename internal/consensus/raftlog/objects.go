@@ -23,7 +23,7 @@ func WriteObject(path string, v any) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(path, signObject(data))
+	return durable.WriteFile(path, SignObject(data))
 }
 
 // ReadObject reads a file written by WriteObject into v. The file must have the given format
@@ -49,7 +49,7 @@ func parseObject(data []byte, latest int, v any) error {
 	if err := CheckFormat(head.Format, latest); err != nil {
 		return err
 	}
-	if err := checkObject(data); err != nil {
+	if err := CheckObject(data); err != nil {
 		return err
 	}
 	if err := json.Unmarshal(data, v); err != nil {
@@ -72,14 +72,15 @@ func CheckFormat(format, latest int) error {
 	return nil
 }
 
-// signObject appends the checksum member to a non-empty JSON object.
-func signObject(data []byte) []byte {
+// SignObject appends the checksum member to a non-empty JSON object.
+func SignObject(data []byte) []byte {
 	data = bytes.TrimSpace(bytes.TrimSuffix(bytes.TrimSpace(data), []byte("}")))
 	data = append(bytes.Clone(data), ",\n  "...)
 	return fmt.Appendf(data, `%s%08x"`+"\n}\n", sumMember, crc32.Checksum(data, castagnoli))
 }
 
-func checkObject(data []byte) error {
+// CheckObject verifies the checksum member that SignObject has appended.
+func CheckObject(data []byte) error {
 	at := bytes.LastIndex(data, []byte(sumMember))
 	if at >= 0 && bytes.HasPrefix(data[at+len(sumMember):], fmt.Appendf(nil, "%08x", crc32.Checksum(data[:at], castagnoli))) {
 		return nil
@@ -94,7 +95,7 @@ func signMeta(dir string) error {
 	if err != nil || bytes.Contains(data, []byte(sumMember)) {
 		return err
 	}
-	return durable.WriteFile(path, signObject(data))
+	return durable.WriteFile(path, SignObject(data))
 }
 
 func checkMetas(dir string) error {
@@ -104,7 +105,7 @@ func checkMetas(dir string) error {
 		data, otherErr := os.ReadFile(path) //nolint:gosec // in the data directory
 		// Raft writes the file; the checksum is added afterward.
 		if otherErr == nil && bytes.Contains(data, []byte(sumMember)) {
-			otherErr = checkObject(data)
+			otherErr = CheckObject(data)
 		}
 		if otherErr != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", path, otherErr))

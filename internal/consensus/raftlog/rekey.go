@@ -18,8 +18,9 @@ import (
 
 // RekeyOptions describes how to change the encryption of a stopped node's Raft directory.
 type RekeyOptions struct {
+	Driver       Driver
 	Dir          string // the Raft directory
-	SegmentBytes int    // see OpenStore
+	SegmentBytes int    // see Driver.Open
 	Log          hclog.Logger
 
 	// Lean omits the data that is retained only for point-in-time recovery. This saves space during
@@ -164,15 +165,15 @@ func (r *RekeyOptions) copyLog(fresh string, from, to *seal.Key) (err error) {
 		return err
 	}
 	kind := WAL
-	if exists(filepath.Join(r.Dir, boltFile)) {
+	if exists(filepath.Join(r.Dir, BoltFile)) {
 		kind = Bolt
 	}
-	old, err := OpenStore(kind, r.Dir, r.SegmentBytes, from, r.Log)
+	old, err := r.Driver.Open(kind, r.Dir, r.SegmentBytes, r.Log)
 	if err != nil {
 		return fmt.Errorf("log: %w", err)
 	}
 	defer func() { err = errors.Join(err, old.Close()) }()
-	disk, err := OpenStore(kind, fresh, r.SegmentBytes, to, r.Log)
+	disk, err := r.Driver.Open(kind, fresh, r.SegmentBytes, r.Log)
 	if err != nil {
 		return fmt.Errorf("new log: %w", err)
 	}
@@ -187,7 +188,7 @@ func (r *RekeyOptions) copyLog(fresh string, from, to *seal.Key) (err error) {
 			needed = list[min(MinSnapshots, len(list))-1].Index + 1
 		}
 	}
-	return copyStore(disk, old, needed)
+	return copyStore(WithIntegrity(disk, to), WithIntegrity(old, from), needed)
 }
 
 // copyStore copies log entries from one store to another, skipping those below the needed index.
@@ -200,6 +201,7 @@ func copyStore(to, from Store, needed uint64) error {
 	if err != nil || last == 0 {
 		return err
 	}
+	const batchBytes = 1 << 20
 	const overhead = 256 // estimated memory per entry, excluding its data
 	var batch []*raft.Log
 	size := 0
@@ -209,7 +211,7 @@ func copyStore(to, from Store, needed uint64) error {
 			return fmt.Errorf("read log entry %d: %w", i, err)
 		}
 		batch = append(batch, e)
-		if size += len(e.Data) + overhead; size < copyBytes && i < last {
+		if size += len(e.Data) + overhead; size < batchBytes && i < last {
 			continue
 		}
 		if err := to.StoreLogs(batch); err != nil {

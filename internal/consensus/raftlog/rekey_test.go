@@ -35,7 +35,7 @@ func filled(t *testing.T, kind string, master *seal.Key) (dir string) {
 	must(t, err)
 	must(t, errors.Join(stable.SetTerm(7), stable.SetUint64([]byte(keyVoteTerm), 7), stable.Set([]byte(keyVoteCandidate), []byte(token)), stable.Close()))
 
-	disk, err := OpenStore(kind, dir, segmentBytes, key, hclog.NewNullLogger())
+	disk, err := openWithKey(kind, dir, key)
 	must(t, err)
 	var list []*raft.Log
 	for i := uint64(5); i <= 2005; i++ {
@@ -73,7 +73,7 @@ func mustBeIntact(t *testing.T, kind, dir string, master *seal.Key) {
 		t.Errorf("term %d, vote in term %d for %s", stable.Term(), voted, candidate)
 	}
 	must(t, stable.Close())
-	disk, err := OpenStore(kind, dir, segmentBytes, key, hclog.NewNullLogger())
+	disk, err := openWithKey(kind, dir, key)
 	must(t, err)
 	defer disk.Close()
 	first, _ := disk.FirstIndex()
@@ -128,7 +128,7 @@ func TestRekeyChangesHowFilesAreEncrypted(t *testing.T) {
 	for _, kind := range []string{WAL, Bolt} {
 		t.Run(kind, func(t *testing.T) {
 			dir := filled(t, kind, nil)
-			r := RekeyOptions{Dir: dir, SegmentBytes: segmentBytes, Log: hclog.NewNullLogger()}
+			r := RekeyOptions{Driver: TestDriver, Dir: dir, SegmentBytes: segmentBytes, Log: hclog.NewNullLogger()}
 			for _, step := range []struct {
 				old, next *seal.Key
 				want      RekeyResult
@@ -170,7 +170,7 @@ func TestWrongKeyIsRejected(t *testing.T) {
 				t.Errorf("got %v", err)
 			}
 			if c.is != nil {
-				if _, err := Rekey(RekeyOptions{Dir: dir, Old: c.given, New: c.given}); err == nil {
+				if _, err := Rekey(RekeyOptions{Driver: TestDriver, Dir: dir, Old: c.given, New: c.given}); err == nil {
 					t.Error("the key was changed without the old key")
 				}
 			}
@@ -219,7 +219,7 @@ func TestFailedRekeyChangesNothing(t *testing.T) {
 	states, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", "state.bin"))
 	must(t, os.WriteFile(states[0], []byte("corrupt"), 0o600))
 	before := mustFiles(t, filepath.Dir(dir))
-	if _, err := Rekey(RekeyOptions{Dir: dir, SegmentBytes: segmentBytes, New: testKey, Log: hclog.NewNullLogger()}); err == nil {
+	if _, err := Rekey(RekeyOptions{Driver: TestDriver, Dir: dir, SegmentBytes: segmentBytes, New: testKey, Log: hclog.NewNullLogger()}); err == nil {
 		t.Fatal("a corrupt snapshot was copied")
 	}
 	after := mustFiles(t, filepath.Dir(dir))
@@ -274,7 +274,7 @@ func TestEncryptedSnapshotIsBoundToMetadata(t *testing.T) {
 	data, err := os.ReadFile(metas[1])
 	must(t, err)
 	data = bytes.Replace(data[:bytes.LastIndex(data, []byte(","))], []byte("10.0.0.1"), []byte("10.0.0.9"), 1)
-	must(t, durable.WriteFile(metas[1], signObject(data)))
+	must(t, durable.WriteFile(metas[1], SignObject(data)))
 	snaps, err := OpenSnapshots(dir, key, hclog.NewNullLogger())
 	must(t, err)
 	_, from, err := snaps.Open(filepath.Base(filepath.Dir(metas[1])))
@@ -296,7 +296,7 @@ func TestFilesAreOwnerOnly(t *testing.T) {
 // FuzzKeyFile checks that arbitrary key files cause errors rather than panics.
 func FuzzKeyFile(f *testing.F) {
 	f.Add([]byte(`{"format":1,"key":""}`))
-	f.Add(signObject([]byte(`{"format":1,"key":"AAAA"}`)))
+	f.Add(SignObject([]byte(`{"format":1,"key":"AAAA"}`)))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		w := new(wrappedKey)
 		if parseObject(data, keyFormat, w) == nil {
@@ -335,11 +335,11 @@ func BenchmarkAppend(b *testing.B) {
 // A lean rekey copies only the entries that the node itself needs.
 func TestLeanRekeyOmitsRetainedEntries(t *testing.T) {
 	dir := filled(t, WAL, nil)
-	done, err := Rekey(RekeyOptions{Dir: dir, SegmentBytes: segmentBytes, Log: hclog.NewNullLogger(), Lean: true, New: seal.NewKey()})
+	done, err := Rekey(RekeyOptions{Driver: TestDriver, Dir: dir, SegmentBytes: segmentBytes, Log: hclog.NewNullLogger(), Lean: true, New: seal.NewKey()})
 	if err != nil || done != Encrypted {
 		t.Fatal(done, err)
 	}
-	w := mustWAL(t, filepath.Join(dir, walDir))
+	w := mustStore(t, WAL, dir)
 	defer w.Close()
 	first, _ := w.FirstIndex()
 	last, err := w.LastIndex()

@@ -1,17 +1,12 @@
 package raftlog
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
-	"github.com/hashicorp/raft-wal/segment"
-	"github.com/hashicorp/raft-wal/types"
-
-	"github.com/holdfast/holdfast/internal/consensus/walfs"
 )
 
 // The log on disk can start earlier than the log that Raft sees. Raft does not need the earlier
@@ -50,47 +45,6 @@ func (l *Log) Trim() error {
 	return l.remove(first, last)
 }
 
-// DropLostSegments removes missing or corrupt WAL segments, and all earlier ones, from the segment
-// list, provided that they end before index needed. It returns the number of segments removed. dir
-// is the Raft directory, and the log must not be open.
-//
-// An operator may have deleted old segments to free space. Only point-in-time recovery needs them,
-// but the log cannot be opened while they are listed.
-func DropLostSegments(dir string, needed uint64) (lost int, err error) {
-	dir = filepath.Join(dir, walDir)
-	if !exists(dir) {
-		return 0, nil
-	}
-	files, err := walfs.New(dir)
-	if err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, files.Close()) }()
-	var list segmentList
-	state, err := list.Load(dir)
-	defer func() { err = errors.Join(err, list.Close()) }()
-	if err != nil {
-		return 0, err
-	}
-	filer := segment.NewFiler(dir, files)
-	for i, s := range state.Segments {
-		if s.SealTime.IsZero() || s.MaxIndex >= needed {
-			break
-		}
-		r, otherErr := filer.Open(s)
-		if otherErr == nil {
-			err = errors.Join(err, r.Close())
-		} else if errors.Is(otherErr, fs.ErrNotExist) || errors.Is(otherErr, types.ErrCorrupt) {
-			lost = i + 1
-		}
-	}
-	if lost == 0 || err != nil {
-		return 0, err
-	}
-	state.Segments = state.Segments[lost:]
-	return lost, list.CommitState(state)
-}
-
 // ReadRetained reads an entry for a backup, even if it is hidden from Raft. It returns
 // raft.ErrLogNotFound if the entry has been removed. Errors do not stop the node. The caller must
 // not modify the data.
@@ -110,14 +64,14 @@ func (l *Log) ReadRetained(index uint64, into *raft.Log) error {
 
 // Segments returns the number of WAL segment files in the Raft directory.
 func Segments(dir string) int {
-	names, _ := fs.Glob(os.DirFS(filepath.Join(dir, walDir)), "*.wal") // the pattern is valid
+	names, _ := fs.Glob(os.DirFS(filepath.Join(dir, WALDir)), "*.wal") // the pattern is valid
 	return len(names)
 }
 
 // BoltSize returns the size of the bbolt log file in the Raft directory, or 0 if there is none. The
 // file never shrinks.
 func BoltSize(dir string) int64 {
-	info, err := os.Stat(filepath.Join(dir, boltFile))
+	info, err := os.Stat(filepath.Join(dir, BoltFile))
 	if err != nil {
 		return 0
 	}

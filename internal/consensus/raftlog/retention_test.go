@@ -74,50 +74,16 @@ func TestHiddenEntries(t *testing.T) {
 	}
 }
 
-// Deleted segment files are tolerated unless their entries are needed.
-func TestDropLostSegments(t *testing.T) {
-	raftDir := t.TempDir()
-	dir := filepath.Join(raftDir, walDir)
-	must(t, os.Mkdir(dir, 0o700))
-	w := mustWAL(t, dir)
-	for i := uint64(1); i <= 40; i++ {
-		must(t, w.StoreLogs([]*raft.Log{big(i)}))
-	}
-	must(t, w.Close())
-	list, err := filepath.Glob(filepath.Join(dir, "*.wal"))
-	if err != nil || len(list) < 4 {
-		t.Fatalf("segments: %v, %v", list, err)
-	}
-	must(t, os.Remove(list[1]))
-	if lost, err := DropLostSegments(raftDir, 2); lost != 0 || err != nil {
-		t.Errorf("dropped %d segments that are needed, %v", lost, err)
-	}
-	if lost, err := DropLostSegments(raftDir, 40); lost != 2 || err != nil {
-		t.Errorf("dropped %d segments, %v; want 2", lost, err)
-	}
-	w = mustWAL(t, dir)
-	first, otherErr := w.FirstIndex()
-	last, err := w.LastIndex()
-	if err = errors.Join(otherErr, err); first < 3 || last != 40 || err != nil {
-		t.Errorf("the log spans %d to %d, %v", first, last, err)
-	}
-	for i := first; i <= last; i++ {
-		var e raft.Log
-		must(t, w.GetLog(i, &e))
-	}
-	must(t, w.Close())
-}
-
 // A crash may leave a new tail segment listed but not yet created.
 func TestHistoryWithoutTailSegment(t *testing.T) {
 	dir := t.TempDir()
-	disk, err := OpenStore(WAL, dir, segmentBytes, nil, hclog.NewNullLogger())
+	disk, err := openWithKey(WAL, dir, nil)
 	must(t, err)
 	must(t, disk.Close())
-	list, err := filepath.Glob(filepath.Join(dir, walDir, "*.wal"))
+	list, err := filepath.Glob(filepath.Join(dir, WALDir, "*.wal"))
 	must(t, err)
 	must(t, os.Remove(list[0]))
-	h, err := OpenHistory(WAL, dir, nil, hclog.NewNullLogger())
+	h, err := OpenHistory(TestDriver, WAL, dir, nil, hclog.NewNullLogger())
 	must(t, err)
 	must(t, h.Close())
 }
@@ -125,7 +91,7 @@ func TestHistoryWithoutTailSegment(t *testing.T) {
 func TestDirectoryNameWithGlobCharacters(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data[1]*", "raft")
 	must(t, os.MkdirAll(dir, 0o700))
-	disk, err := OpenStore(WAL, dir, segmentBytes, nil, hclog.NewNullLogger())
+	disk, err := openWithKey(WAL, dir, nil)
 	must(t, err)
 	must(t, errors.Join(disk.StoreLogs(entries(1, 9)), disk.Close()))
 	snaps, err := OpenSnapshots(dir, nil, hclog.NewNullLogger())
@@ -134,14 +100,14 @@ func TestDirectoryNameWithGlobCharacters(t *testing.T) {
 	sink, err := snaps.Create(1, 5, 1, members, 1, trans)
 	must(t, err)
 	must(t, sink.Close())
-	h, err := OpenHistory(WAL, dir, nil, hclog.NewNullLogger())
+	h, err := OpenHistory(TestDriver, WAL, dir, nil, hclog.NewNullLogger())
 	must(t, err)
 	defer h.Close()
 	if list, err := h.Snapshots().List(); err != nil || len(list) != 1 || Segments(dir) != 1 {
 		t.Errorf("%d snapshots, %v, and %d segments; want one of each", len(list), err, Segments(dir))
 	}
 	path := filepath.Join(dir, snapshotDir, sink.ID(), metaFile)
-	must(t, os.WriteFile(path, bytes.Replace(mustRead(t, path), []byte("1"), []byte("2"), 1), 0o600))
+	must(t, os.WriteFile(path, bytes.Replace(mustFiles(t, filepath.Dir(path))[path], []byte("1"), []byte("2"), 1), 0o600))
 	if _, err := OpenSnapshots(dir, nil, hclog.NewNullLogger()); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("corrupt metadata: %v", err)
 	}

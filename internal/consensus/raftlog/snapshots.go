@@ -80,7 +80,7 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //n
 	s.inUse[sink.ID()]++
 	wrapper := &snapshotSink{SnapshotSink: sink, store: s}
 	wrapper.release = sync.OnceValue(func() error { return errors.Join(wrapper.writeback.Close(), s.release(sink.ID())) })
-	path := filepath.Join(s.dir, sink.ID()+unfinishedSuffix)
+	path := filepath.Join(s.dir, sink.ID()+UnfinishedSuffix)
 	wrapper.writeback.Path = filepath.Join(path, contentsFile)
 	if _, err := durable.Restrict(path); err != nil {
 		delete(s.inUse, sink.ID())
@@ -227,7 +227,7 @@ func (s *Snapshots) remove(list []*raft.SnapshotMeta) (err error) {
 	for _, m := range list {
 		path := filepath.Join(s.dir, m.ID)
 		// Raft does not list directories with this suffix.
-		if otherErr := os.Rename(path, path+unfinishedSuffix); !errors.Is(otherErr, fs.ErrNotExist) {
+		if otherErr := os.Rename(path, path+UnfinishedSuffix); !errors.Is(otherErr, fs.ErrNotExist) {
 			err = errors.Join(err, otherErr)
 		}
 	}
@@ -328,7 +328,7 @@ func removeUnfinished(dir string, inUse map[string]int, remove func(path string)
 		return nil
 	}
 	for _, e := range entries {
-		name, unfinished := strings.CutSuffix(e.Name(), unfinishedSuffix)
+		name, unfinished := strings.CutSuffix(e.Name(), UnfinishedSuffix)
 		if !snapshotName.MatchString(e.Name()) || inUse[name] > 0 {
 			continue
 		}

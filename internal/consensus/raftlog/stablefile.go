@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/holdfast/holdfast/internal/consensus/walfs"
 	"github.com/holdfast/holdfast/internal/security/seal"
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
@@ -75,6 +74,7 @@ func (f recordFile) encode(h hardState) []byte {
 }
 
 func (f recordFile) load() (hardState, error) {
+	const sectorSize = 512 // the record fits in one sector
 	b, err := io.ReadAll(io.NewSectionReader(f, 0, sectorSize))
 	if err != nil {
 		return hardState{}, err
@@ -107,7 +107,7 @@ func (f recordFile) store(h hardState) error {
 	if _, err := f.WriteAt(f.encode(h), 0); err != nil {
 		return err
 	}
-	return os.NewSyscallError("fdatasync", walfs.Datasync(f.File))
+	return os.NewSyscallError("fdatasync", durable.Datasync(f.File))
 }
 
 // Close closes the file, if there is one.

@@ -1,21 +1,11 @@
 package raftlog
 
 import (
-	"errors"
-	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	wal "github.com/hashicorp/raft-wal"
-	"go.etcd.io/bbolt"
 
-	"github.com/holdfast/holdfast/internal/consensus/walfs"
 	"github.com/holdfast/holdfast/internal/security/seal"
 )
 
@@ -35,108 +25,25 @@ type Store interface {
 	io.Closer
 }
 
-// OpenStore opens or creates the log in the Raft directory. segmentBytes is the size of each WAL
-// segment, and key is the data key from OpenKey.
-func OpenStore(kind, dir string, segmentBytes int, key *seal.Key, log hclog.Logger) (Store, error) {
-	disk, err := openDisk(kind, dir, segmentBytes, log)
-	if err != nil {
-		return nil, err
-	}
-	return withIntegrity(disk, key), nil
+// A Driver opens on-disk log stores. Package logstore implements it, so that a program whose logs
+// are all in memory does not link the storage libraries. In all methods, dir is the Raft directory.
+type Driver interface {
+	// Open opens or creates the log. segmentBytes is the size of each WAL segment.
+	Open(kind, dir string, segmentBytes int, log hclog.Logger) (Store, error)
+	// OpenReadOnly opens the log without modifying dir. It may create files in tmpDir. Segments
+	// that end before index needed may be missing.
+	OpenReadOnly(kind, dir, tmpDir string, needed uint64, log hclog.Logger) (Store, error)
+	// DropLostSegments removes missing or corrupt WAL segments, and all earlier ones, from the
+	// segment list, provided that they end before index needed. It returns the number of segments
+	// removed. The log must not be open.
+	DropLostSegments(dir string, needed uint64) (lost int, err error)
 }
 
-// withIntegrity wraps a store so that entries are checksummed, or encrypted if key is not nil.
-func withIntegrity(disk Store, key *seal.Key) Store {
+// WithIntegrity wraps a store so that entries are checksummed, or encrypted if key, the data key
+// from OpenKey, is not nil.
+func WithIntegrity(disk Store, key *seal.Key) Store {
 	if key != nil {
 		return &sealedLog{diskLog: diskLog{disk}, key: key.For(forEntries)}
 	}
 	return signedLog{diskLog{disk}}
-}
-
-func openDisk(kind, dir string, segmentBytes int, log hclog.Logger) (Store, error) {
-	if kind == Bolt {
-		return openBolt(filepath.Join(dir, boltFile))
-	}
-	path := filepath.Join(dir, walDir)
-	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, err
-	}
-	return openWAL(path, segmentBytes, log)
-}
-
-type walStore struct {
-	*wal.WAL
-	files    *walfs.FS
-	segments *segments
-}
-
-func openWAL(path string, segmentBytes int, log hclog.Logger) (Store, error) {
-	files, err := walfs.New(path)
-	if err != nil {
-		return nil, err
-	}
-	if missing := files.Unavailable(); missing != "" {
-		log.Warn("WAL is using slower I/O because the kernel, sandbox or file system lacks a feature", "unavailable", missing)
-	}
-	segments, list := newSegments(path, files), &segmentList{}
-	w, err := wal.Open(path, wal.WithLogger(log), wal.WithSegmentSize(segmentBytes),
-		wal.WithSegmentFiler(segments), wal.WithMetaStore(watchedList{list, &segments.failed}))
-	if err != nil {
-		return nil, errors.Join(err, list.Close(), files.Close())
-	}
-	return &walStore{w, files, segments}, nil
-}
-
-// StoreLog appends one entry.
-func (s *walStore) StoreLog(entry *raft.Log) error { return s.StoreLogs([]*raft.Log{entry}) }
-
-// StoreLogs appends entries. It must not be called concurrently.
-func (s *walStore) StoreLogs(entries []*raft.Log) error {
-	defer s.segments.entries.done()
-	return s.cause(s.WAL.StoreLogs(s.segments.entries.stage(entries)))
-}
-
-// cause replaces ErrSealed with the underlying error if the next segment could not be created.
-func (s *walStore) cause(err error) error {
-	if first := s.segments.failed.err.Load(); errors.Is(err, wal.ErrSealed) && first != nil {
-		return fmt.Errorf("create next WAL segment: %w", *first)
-	}
-	return err
-}
-
-// Close closes the log.
-func (s *walStore) Close() error { return errors.Join(s.WAL.Close(), s.files.Close()) }
-
-// openBolt opens or creates a bbolt file. A new file is initialized under a temporary name, because
-// bbolt cannot open a file whose creation was interrupted.
-func openBolt(path string) (*raftboltdb.BoltStore, error) {
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		return boltAt(path)
-	}
-	unfinished := path + unfinishedSuffix
-	created, err := boltAt(unfinished)
-	if err != nil {
-		return nil, err
-	}
-	if err := errors.Join(created.Close(), os.Rename(unfinished, path)); err != nil {
-		return nil, err
-	}
-	return boltAt(path)
-}
-
-func boltAt(path string) (*raftboltdb.BoltStore, error) {
-	if err := checkBolt(path); err != nil {
-		return nil, err
-	}
-	return raftboltdb.New(raftboltdb.Options{
-		Path:                    path,
-		BoltOptions:             boltOptions(),
-		MsgpackUseNewTimeFormat: true,
-	})
-}
-
-// boltOptions returns options that stop bbolt from writing the freelist on every commit. Instead,
-// bbolt rebuilds the freelist when it opens the file.
-func boltOptions() *bbolt.Options {
-	return &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: time.Second}
 }

@@ -87,9 +87,10 @@ type Config struct {
 
 // LogConfig configures the Raft log. Zero values select the defaults.
 type LogConfig struct {
-	Store         string // LogStoreWAL (default) or LogStoreBolt
-	MaxEntryBytes int64  // maximum command size; default 32 MiB, at most 60 MiB
-	SegmentBytes  int    // size of a log segment; default 32 MiB, or less on a small volume
+	Driver        raftlog.Driver // required unless the node is ephemeral
+	Store         string         // LogStoreWAL (default) or LogStoreBolt
+	MaxEntryBytes int64          // maximum command size; default 32 MiB, at most 60 MiB
+	SegmentBytes  int            // size of a log segment; default 32 MiB, or less on a small volume
 	// Check returns an error if this release cannot apply a command. At startup it is called for
 	// every command after the last snapshot, and an error aborts the startup. It may be nil.
 	Check func(cmd []byte) error
@@ -181,7 +182,7 @@ func (c *Config) dirOptions() *datadir.Options {
 		Dir: c.Dir, NodeID: c.NodeID, Addr: c.advertisedAddr(),
 		Peers: c.sortedPeers(), Join: len(c.Join) > 0, Discover: c.Discover != nil, Together: c.Together,
 		Secret: c.Secret, Password: c.Password, EncryptionKeyFile: c.EncryptionKeyFile,
-		LogStore: c.Log.Store, SegmentBytes: c.Log.SegmentBytes, Space: c.Space, FSM: c.FSM, CheckEntry: c.Log.Check, Logger: c.Logger,
+		LogDriver: c.Log.Driver, LogStore: c.Log.Store, SegmentBytes: c.Log.SegmentBytes, Space: c.Space, FSM: c.FSM, CheckEntry: c.Log.Check, Logger: c.Logger,
 	}
 }
 

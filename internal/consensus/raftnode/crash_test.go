@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
@@ -294,7 +295,7 @@ func TestJoinResumesAfterAnyStep(t *testing.T) {
 func TestLeaveResumesAfterAnyStep(t *testing.T) {
 	t.Parallel()
 	dir := testkit.MemoryDir(t)
-	m := &member{id: "solo", cfg: raftnode.Config{NodeID: "solo", Dir: dir, ElectionTimeout: testElection}}
+	m := &member{id: "solo", cfg: raftnode.Config{NodeID: "solo", Dir: dir, ElectionTimeout: testElection, Log: raftnode.LogConfig{Driver: logstore.Driver{}}}}
 	simulate(t, func(t *testing.T) {
 		if err := m.checkServes("", ""); err != nil { // writes k=v
 			t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
@@ -44,6 +45,7 @@ type childTask struct {
 
 func (o *childTask) config() raftnode.Config {
 	cfg := raftnode.Config{
+		Log:    raftnode.LogConfig{Driver: logstore.Driver{}},
 		NodeID: o.ID, Dir: o.Dir, Bind: o.Bind, Peers: o.Peers, Join: o.Join, Secret: "open sesame", Together: o.Together,
 		ElectionTimeout:   2 * time.Second, // long, because the process is paused repeatedly
 		EncryptionKeyFile: o.Key,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -21,13 +22,22 @@ func (f blockedFSM) Apply(*raft.Log) any {
 	return nil
 }
 
-// The futures of entries that are committed but not applied when an ephemeral node stops are
-// resolved, so the goroutines that wait for them do not leak.
-func TestEphemeralNodeResolvesFuturesWhenItStops(t *testing.T) {
+// The futures of entries that are committed but not applied when a node stops are resolved, so
+// the goroutines that wait for them do not leak.
+func TestNodeResolvesFuturesWhenItStops(t *testing.T) {
 	t.Parallel()
+	t.Run("ephemeral", func(t *testing.T) { testFuturesAreResolved(t, Config{Ephemeral: true}) })
+	t.Run("durable", func(t *testing.T) {
+		testFuturesAreResolved(t, Config{Dir: t.TempDir(), Log: LogConfig{Driver: logstore.Driver{}}})
+	})
+}
+
+func testFuturesAreResolved(t *testing.T, cfg Config) {
+	t.Helper()
 	const timeout = 20 * time.Second
 	fsm := blockedFSM{release: make(chan struct{})}
-	n, err := Open(Config{NodeID: "n1", Ephemeral: true, FSM: fsm, Source: nopSource{}})
+	cfg.NodeID, cfg.FSM, cfg.Source = "n1", fsm, nopSource{}
+	n, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

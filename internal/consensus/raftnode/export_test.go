@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/host"
 	"github.com/holdfast/holdfast/internal/consensus/loglimit"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/consensus/peernet"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
@@ -46,7 +47,7 @@ func EmptyLog(dir string) error { return TruncateLog(dir, math.MaxUint64) }
 
 // TruncateLog deletes the entries up to the given index from a stopped node's log.
 func TruncateLog(dir string, last uint64) error {
-	disk, err := raftlog.OpenStore(LogStoreWAL, filepath.Join(dir, "raft"), 32<<20, nil, loglimit.Raft(slog.New(slog.DiscardHandler)))
+	disk, err := logstore.Driver{}.Open(LogStoreWAL, filepath.Join(dir, "raft"), 32<<20, loglimit.Raft(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return err
 	}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/leadership"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
@@ -163,6 +164,7 @@ func tcpCluster(tb testing.TB) *testCluster {
 func (c *testCluster) add(id string) *member {
 	c.t.Helper()
 	m := &member{id: id, wires: c.wires, cfg: raftnode.Config{
+		Log:    raftnode.LogConfig{Driver: logstore.Driver{}},
 		NodeID: id, Dir: filepath.Join(c.dir, id), Bind: c.freeAddr(),
 		Secret: "open sesame", ElectionTimeout: testElection, Logger: testLogger(c.t, id),
 	}}
@@ -518,6 +520,7 @@ func confirm(m *member, d time.Duration) error {
 func single(t *testing.T, tweak func(*raftnode.Config), prepare ...func(*raftnode.Node)) *member {
 	t.Helper()
 	m := &member{id: "solo", wires: newWires(), cfg: raftnode.Config{
+		Log:    raftnode.LogConfig{Driver: logstore.Driver{}},
 		NodeID: "solo", Dir: testkit.MemoryDir(t), ElectionTimeout: testElection, Logger: testLogger(t, "solo"),
 	}}
 	if tweak != nil {

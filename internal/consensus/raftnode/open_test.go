@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/testkit"
@@ -214,6 +215,7 @@ func TestStopDuringASnapshot(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		fsm := endless{&machine{data: map[string]string{}}, make(chan struct{})}
 		n, err := raftnode.Open(raftnode.Config{
+			Log:    raftnode.LogConfig{Driver: logstore.Driver{}},
 			NodeID: "solo", Dir: testkit.MemoryDir(t), Clock: testClock{}, ElectionTimeout: testElection, Logger: testLogger(t, "solo"), FSM: fsm, Source: source{fsm.machine, "solo"},
 		})
 		if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 )
 
@@ -77,7 +78,7 @@ func TestLogRetention(t *testing.T) {
 			m.stop()
 			<-m.ended
 			_ = m.node.Close()
-			h, err := datadir.OpenHistory(m.cfg.Dir, "", nil)
+			h, err := datadir.OpenHistory(logstore.Driver{}, m.cfg.Dir, "", nil)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/consensus/roster"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -27,6 +28,7 @@ func idleNode(t *testing.T) (*Node, *clock.Fake) {
 	now := &clock.Fake{}
 	now.Advance(time.Hour)
 	n, err := Open(Config{
+		Log:    LogConfig{Driver: logstore.Driver{}},
 		NodeID: "n1", Ephemeral: true, Bind: "127.0.0.1:0", Secret: "s", Clock: now, ElectionTimeout: 100 * time.Millisecond,
 		Peers: []datadir.Peer{{ID: "n1", Addr: "127.0.0.1:1"}, {ID: "n2", Addr: "127.0.0.1:2"}, {ID: "n3", Addr: "127.0.0.1:3"}},
 		FSM:   &raft.MockFSM{}, Source: nopSource{},

@@ -190,7 +190,7 @@ func (f *file) syncData() error {
 			return err
 		}
 	}
-	return Datasync(f.w)
+	return durable.Datasync(f.w)
 }
 
 func (f *file) failed(op string, err error) error {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/consensus/applyguard"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -22,7 +23,7 @@ import (
 // SaveBackup updates a cluster's backups from the files of a stopped node. It sets w.Cluster and
 // w.Copied.
 func (o Offline) SaveBackup(ctx context.Context, w *backup.Writer) (err error) {
-	h, err := datadir.OpenHistory(o.Config.Dir, o.Config.EncryptionKeyFile, o.Log)
+	h, err := datadir.OpenHistory(logstore.Driver{}, o.Config.Dir, o.Config.EncryptionKeyFile, o.Log)
 	if err != nil {
 		return err
 	}

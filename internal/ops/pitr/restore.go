@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/applyguard"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/redis/glob"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/durable"
@@ -141,7 +142,7 @@ type history interface {
 
 // open opens p.Dir as a node's data directory or, failing that, as a backup location.
 func (o Offline) open(ctx context.Context, p *Target) (history, error) {
-	h, err := datadir.OpenHistory(p.Dir, o.Config.EncryptionKeyFile, o.Log)
+	h, err := datadir.OpenHistory(logstore.Driver{}, p.Dir, o.Config.EncryptionKeyFile, o.Log)
 	switch {
 	case errors.Is(err, datadir.ErrNoNode):
 		return openBackup(ctx, p)

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // startWriteback waits for earlier writeback of f and starts writing its dirty pages.
@@ -27,4 +29,14 @@ func Allocate(f *os.File, size int64) error {
 		return os.NewSyscallError("fallocate", err)
 	}
 	return fmt.Errorf("%w: %w", errors.ErrUnsupported, os.NewSyscallError("fallocate", err))
+}
+
+// Datasync flushes the contents of f to disk, skipping metadata that is not needed to read them.
+// It uses package syscall because the simulator cannot intercept package unix.
+func Datasync(f *os.File) error {
+	for {
+		if err := syscall.Fdatasync(int(f.Fd())); !errors.Is(err, unix.EINTR) {
+			return err
+		}
+	}
 }

@@ -12,3 +12,6 @@ func startWriteback(*os.File) {}
 
 // Allocate always returns errors.ErrUnsupported on this platform.
 func Allocate(*os.File, int64) error { return errors.ErrUnsupported }
+
+// Datasync flushes f to disk with a full sync.
+func Datasync(f *os.File) error { return f.Sync() }

@@ -1,4 +1,4 @@
-package raftlog
+package logstore
 
 import (
 	"encoding/json"
@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 	"go.etcd.io/bbolt"
 
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
@@ -21,7 +22,7 @@ var _ types.MetaStore = (*segmentList)(nil)
 
 // Load opens or creates the segment list in dir.
 func (l *segmentList) Load(dir string) (state types.PersistentState, err error) {
-	err = recoverCorrupt(func() (err error) { state, err = l.load(dir); return err })
+	err = raftlog.RecoverCorrupt(func() (err error) { state, err = l.load(dir); return err })
 	return state, err
 }
 
@@ -46,7 +47,7 @@ func (l *segmentList) load(dir string) (state types.PersistentState, err error) 
 		if data == nil {
 			return nil
 		}
-		return errors.Join(checkObject(data), json.Unmarshal(data, &state))
+		return errors.Join(raftlog.CheckObject(data), json.Unmarshal(data, &state))
 	})
 	if err != nil {
 		return state, fmt.Errorf("%s: %w", path, err)
@@ -61,7 +62,7 @@ func (l *segmentList) CommitState(state types.PersistentState) error {
 		return err
 	}
 	return l.db.Update(func(tx *bbolt.Tx) error {
-		return tx.Bucket([]byte(metadb.MetaBucket)).Put([]byte(metadb.MetaKey), signObject(data))
+		return tx.Bucket([]byte(metadb.MetaBucket)).Put([]byte(metadb.MetaKey), raftlog.SignObject(data))
 	})
 }
 

@@ -1,4 +1,4 @@
-package raftlog
+package logstore
 
 import (
 	"bytes"
@@ -22,6 +22,9 @@ type encoder struct {
 
 // maxEntryOverhead is an upper bound on an entry's encoded size excluding data and extensions.
 const maxEntryOverhead = 64
+
+// maxIdleBuffer is the largest buffer retained between appends.
+const maxIdleBuffer = 1 << 20
 
 // stage saves entries for the next append and returns the stubs to pass to raft-wal.
 func (e *encoder) stage(entries []*raft.Log) []*raft.Log {

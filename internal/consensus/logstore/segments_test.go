@@ -1,4 +1,4 @@
-package raftlog
+package logstore
 
 import (
 	"bytes"
@@ -15,15 +15,26 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/consensus/walfs"
 )
+
+// segmentBytes is the WAL segment size in tests.
+const segmentBytes = 8 << 20
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
 
 // big returns an entry that fills an eighth of a segment.
 func big(i uint64) *raft.Log {
 	return &raft.Log{Index: i, Term: 1, Data: bytes.Repeat([]byte{byte(i)}, segmentBytes/8)}
 }
 
-func mustWAL(t *testing.T, dir string) Store {
+func mustWAL(t *testing.T, dir string) raftlog.Store {
 	t.Helper()
 	w, err := openWAL(dir, segmentBytes, hclog.NewNullLogger())
 	if err != nil {
@@ -33,7 +44,7 @@ func mustWAL(t *testing.T, dir string) Store {
 }
 
 // mustHold checks that the log contains exactly the entries up to the given index, then closes it.
-func mustHold(t *testing.T, w Store, last uint64) {
+func mustHold(t *testing.T, w raftlog.Store, last uint64) {
 	t.Helper()
 	if got, err := w.LastIndex(); got != last || err != nil {
 		t.Errorf("the last entry is %d, want %d: %v", got, last, err)
@@ -124,7 +135,7 @@ func TestSealedTailIsOpenedForAppends(t *testing.T) {
 			if tt.torn != nil {
 				tear(t, path, from, to, tt.torn)
 			}
-			must(t, os.MkdirAll(filepath.Join(dir, copyDir, "left"), 0o750))
+			must(t, os.MkdirAll(filepath.Join(dir, raftlog.WALCopyDir, "left"), 0o750))
 			w = mustWAL(t, dir)
 			for range 2 {
 				last++
@@ -134,8 +145,8 @@ func TestSealedTailIsOpenedForAppends(t *testing.T) {
 			}
 			mustHold(t, w, last)
 			mustHold(t, mustWAL(t, dir), last)
-			if _, err := os.Stat(filepath.Join(dir, copyDir)); tt.kept && !os.IsNotExist(err) {
-				t.Errorf("%s is left behind: %v", copyDir, err)
+			if _, err := os.Stat(filepath.Join(dir, raftlog.WALCopyDir)); tt.kept && !os.IsNotExist(err) {
+				t.Errorf("%s is left behind: %v", raftlog.WALCopyDir, err)
 			}
 		})
 	}
@@ -194,4 +205,38 @@ func TestSealedSegmentsReleaseTheirWriteBuffers(t *testing.T) {
 		t.Errorf("the heap grew by %d bytes for %d segments", grown, segments)
 	}
 	mustHold(t, w, segments*perSegment)
+}
+
+// Deleted segment files are tolerated unless their entries are needed.
+func TestDropLostSegments(t *testing.T) {
+	raftDir := t.TempDir()
+	dir := filepath.Join(raftDir, raftlog.WALDir)
+	must(t, os.Mkdir(dir, 0o700))
+	w := mustWAL(t, dir)
+	for i := uint64(1); i <= 40; i++ {
+		must(t, w.StoreLogs([]*raft.Log{big(i)}))
+	}
+	must(t, w.Close())
+	list, err := filepath.Glob(filepath.Join(dir, "*.wal"))
+	if err != nil || len(list) < 4 {
+		t.Fatalf("segments: %v, %v", list, err)
+	}
+	must(t, os.Remove(list[1]))
+	if lost, err := (Driver{}).DropLostSegments(raftDir, 2); lost != 0 || err != nil {
+		t.Errorf("dropped %d segments that are needed, %v", lost, err)
+	}
+	if lost, err := (Driver{}).DropLostSegments(raftDir, 40); lost != 2 || err != nil {
+		t.Errorf("dropped %d segments, %v; want 2", lost, err)
+	}
+	w = mustWAL(t, dir)
+	first, otherErr := w.FirstIndex()
+	last, err := w.LastIndex()
+	if err = errors.Join(otherErr, err); first < 3 || last != 40 || err != nil {
+		t.Errorf("the log spans %d to %d, %v", first, last, err)
+	}
+	for i := first; i <= last; i++ {
+		var e raft.Log
+		must(t, w.GetLog(i, &e))
+	}
+	must(t, w.Close())
 }

@@ -1,4 +1,4 @@
-package raftlog
+package logstore
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/consensus/walfs"
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
@@ -65,17 +66,14 @@ func (m watchedList) CommitState(state types.PersistentState) error {
 	return m.failed.note(m.MetaStore.CommitState(state))
 }
 
-// Temporary directory and batch size for copying a tail segment.
-const (
-	copyDir   = "unsealed"
-	copyBytes = 1 << 20
-)
+// copyBytes is the batch size for copying a tail segment.
+const copyBytes = 1 << 20
 
 func newSegments(dir string, files types.VFS) *segments {
 	return &segments{Filer: segment.NewFiler(dir, files), dir: dir}
 }
 
-func (s *segments) copies() string { return filepath.Join(s.dir, copyDir) }
+func (s *segments) copies() string { return filepath.Join(s.dir, raftlog.WALCopyDir) }
 
 // RecoverTail opens the newest segment for appending. If the segment is sealed, RecoverTail
 // replaces it with an unsealed copy. The next append seals the copy, and raft-wal then creates the

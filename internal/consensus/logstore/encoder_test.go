@@ -1,4 +1,4 @@
-package raftlog
+package logstore
 
 import (
 	"bytes"
@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
 // Entries of all sizes are read back intact across segment rotation, truncation at both ends and
@@ -15,7 +17,7 @@ import (
 func TestEncoderBufferReuseIsSafe(t *testing.T) {
 	const small = 64 << 10
 	dir := t.TempDir()
-	open := func() Store {
+	open := func() raftlog.Store {
 		s, err := openWAL(dir, small, hclog.NewNullLogger())
 		must(t, err)
 		return s

@@ -1,4 +1,4 @@
-package raftlog
+package logstore
 
 import (
 	"bytes"
@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/consensus/walfs"
 )
 
@@ -49,7 +50,7 @@ func (s *segments) checkTail(info types.SegmentInfo) error {
 		return nil
 	}
 	if !isTorn(data, good, good+len(rest)) || hasLaterCommit(data, good) {
-		return fmt.Errorf("%w in %s after byte %d", ErrCorrupt, path, good)
+		return fmt.Errorf("%w in %s after byte %d", raftlog.ErrCorrupt, path, good)
 	}
 	return clearRange(path, int64(good), len(rest))
 }
@@ -62,7 +63,7 @@ func nextCommit(data []byte, from int) (end int, ok bool) {
 		field := binary.LittleEndian.Uint32(data[at+4:])
 		switch data[at] {
 		case segment.FrameCommit:
-			return at + frameAlign, at > from && crc32.Checksum(data[from:at], castagnoli) == field
+			return at + frameAlign, at > from && crc32.Checksum(data[from:at], crc32.MakeTable(crc32.Castagnoli)) == field
 		case segment.FrameEntry, segment.FrameIndex:
 			at += frameAlign + (int(field)+frameAlign-1)/frameAlign*frameAlign
 		default:

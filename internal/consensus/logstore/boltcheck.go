@@ -1,4 +1,4 @@
-package raftlog
+package logstore
 
 import (
 	"bytes"
@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft-wal/metadb"
 	"golang.org/x/sys/unix"
+
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
 // checkBolt validates a bbolt file before bbolt opens it, for two reasons. First, a file has two
@@ -37,7 +39,7 @@ func checkBolt(path string) (err error) {
 		return fmt.Errorf("map %s: %w", path, err)
 	}
 	defer func() { err = errors.Join(err, unix.Munmap(data)) }()
-	if err := recoverCorrupt(func() error { return checkPages(data) }); err != nil {
+	if err := raftlog.RecoverCorrupt(func() error { return checkPages(data) }); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
@@ -73,7 +75,7 @@ type boltPages struct {
 	last []byte          // previous key in the current bucket
 }
 
-var errPage = fmt.Errorf("%w: invalid bbolt page", ErrCorrupt)
+var errPage = fmt.Errorf("%w: invalid bbolt page", raftlog.ErrCorrupt)
 
 // checkPages checks both meta pages and the newer one's page tree.
 func checkPages(data []byte) error {
@@ -96,17 +98,17 @@ func readMeta(page []byte) (m boltMeta, err error) {
 	data := page[boltPageHead:]
 	n, err := binary.Decode(data, binary.NativeEndian, &m)
 	if err != nil {
-		return m, fmt.Errorf("%w: %w", ErrCorrupt, err)
+		return m, fmt.Errorf("%w: %w", raftlog.ErrCorrupt, err)
 	}
 	sum := fnv.New64a()
 	_, _ = sum.Write(data[:n-8]) // never fails
 	if m.Magic != boltMagic || m.Sum != sum.Sum64() {
-		return m, fmt.Errorf("%w: bbolt meta page checksum mismatch", ErrCorrupt)
+		return m, fmt.Errorf("%w: bbolt meta page checksum mismatch", raftlog.ErrCorrupt)
 	}
 	return m, nil
 }
 
-// visit checks a page and its descendants. It panics on out-of-range offsets; see recoverCorrupt.
+// visit checks a page and its descendants. It panics on out-of-range offsets; see raftlog.RecoverCorrupt.
 func (p *boltPages) visit(id uint64) error {
 	if id < 2 || id >= p.end || p.seen[id] {
 		return errPage
