@@ -98,7 +98,7 @@ linters:
       # The line limit applies to comments, not to code.
       - {linters: [lll], source: '^\s*([^/\s]|//nolint)'}
       # Command handlers get their context from the connection or from cobra, not from their builder.
-      - {path: 'cmd/holdfast/|internal/node/(offline|instance_test)', linters: [contextcheck]}
+      - {path: 'cmd/holdfast/|internal/node/(full/offline|instance_test)', linters: [contextcheck]}
       # The signature of apply is fixed by the Event interface.
       - {path: store/primacy/, linters: [unparam], text: apply}
       - {path: internal/sys/clock/, linters: [forbidigo]}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/node/full"
 )
 
 // Options configures a node. The zero value describes a single-node cluster that stores its data in
@@ -87,7 +88,7 @@ func (o *Options) nodeConfig(directives *config.Config) *node.Config {
 }
 
 func open(cfg *node.Config) (*Node, error) {
-	instance, err := node.Open(*cfg)
+	instance, err := full.Open(*cfg)
 	if err != nil {
 		return nil, err
 	}

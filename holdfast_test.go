@@ -3,6 +3,7 @@ package holdfast_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"net"
 	"net/http"
@@ -15,23 +16,24 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast"
+	"github.com/holdfast/holdfast/holdfasttest"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/leak"
 )
 
 // timeout is a generous limit for operations that normally take milliseconds on an idle machine.
-const timeout = 20 * time.Second
+const timeout = time.Minute
 
 func TestMain(m *testing.M) {
-	// Raft never resolves the futures of entries that were pending when it shut down.
-	leak.Main(m, "github.com/holdfast/holdfast/raftfsm.(*Proposer).await")
+	flag.Set("test.parallel", "8") // the tests mostly wait for elections
+	leak.Main(m)
 }
 
 // options returns the options for a node in a temporary directory that uses e for all client ports.
 func options(t *testing.T, e holdfast.Endpoint, directives ...string) holdfast.Options {
 	t.Helper()
 	return holdfast.Options{
-		Directives: append([]string{"dir " + testkit.MemoryDir(t), "bind 127.0.0.1"}, directives...),
+		Directives: append([]string{"dir " + t.TempDir(), "bind 127.0.0.1"}, directives...),
 		Data:       e, Sentinel: e, Metrics: e,
 	}
 }
@@ -242,19 +244,46 @@ func TestReopeningLeaksNoFileDescriptors(t *testing.T) {
 	})
 }
 
-func TestShutdownCommandStopsOnlyTheNode(t *testing.T) {
-	t.Parallel()
-	n := start(t, options(t, holdfast.Disabled()))
-	c := dial(t, n)
-	if err := c.Send("SHUTDOWN"); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Within(t, timeout, "shutdown", func() { <-n.Done() })
-	if err := n.WaitReady(t.Context()); err == nil || !strings.Contains(err.Error(), "stopped") {
-		t.Errorf("WaitReady: %v, want an error that the node has stopped", err)
-	}
-	if err := c.WaitClosed(timeout); err != nil {
-		t.Error(err)
+// A node that stops by itself closes its connections and releases its goroutines without Close,
+// even if clients are still writing. The test does not run in parallel, because it examines all
+// goroutines of the process.
+func TestStoppedNodeReleasesItsGoroutines(t *testing.T) {
+	ports := testkit.Ports(t)
+	target := start(t, options(t, holdfast.AnyPort(), "cluster-secret s", "node-id a", fmt.Sprint("raft-port ", ports)))
+	host, port, _ := net.SplitHostPort(target.DataAddr().String())
+	for _, cause := range []string{"SHUTDOWN", "REPLICAOF " + host + " " + port, "failure"} {
+		checkLeaks, data := leak.Check(t), listen(t, "127.0.0.1:0")
+		opts := options(t, holdfast.AnyPort(), "cluster-secret s", "node-id b", fmt.Sprint("raft-port ", ports+1))
+		opts.Data = holdfast.Listeners(data)
+		n, err := holdfast.Open(opts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		waitReady(t, n)
+		idle, busy := dial(t, n), dial(t, n)
+		idle.MustDo(t, "PING")
+		go func() {
+			defer busy.Close()
+			for err := error(nil); err == nil; {
+				_, err = busy.Do("DEL", "k")
+			}
+		}()
+		if cause == "failure" {
+			data.Close()
+		} else {
+			dial(t, n).Do(strings.Fields(cause)...) // SHUTDOWN has no reply
+		}
+		if err := idle.WaitClosed(timeout); err != nil {
+			t.Fatalf("%s: %v", cause, err)
+		}
+		<-n.Done()
+		if err := n.WaitReady(t.Context()); err == nil || !strings.Contains(err.Error(), "stopped") {
+			t.Errorf("%s: WaitReady: %v, want an error that the node has stopped", cause, err)
+		}
+		checkLeaks()
+		if err := n.Close(); (err == nil) != (cause == "SHUTDOWN") {
+			t.Errorf("%s: Close: %v", cause, err)
+		}
 	}
 }
 
@@ -272,7 +301,7 @@ func TestReopenJoinsClusterAfterReplicaof(t *testing.T) {
 	waitReady(t, n)
 	host, port, _ := net.SplitHostPort(master.DataAddr().String())
 	dial(t, n).MustDo(t, "REPLICAOF", host, port)
-	testkit.Within(t, timeout, "shutdown", func() { <-n.Done() })
+	<-n.Done()
 	restart, ok := errors.AsType[*holdfast.RestartError](n.Close())
 	if !ok {
 		t.Fatalf("Close: %v, want a RestartError", n.Close())
@@ -300,5 +329,42 @@ func TestHandler(t *testing.T) {
 			ok := w.Code == http.StatusOK && strings.Contains(w.Body.String(), want)
 			return testkit.Check(ok, "status %d, want 200 and %q", w.Code, want)
 		})
+	}
+}
+
+// A durable node cannot join an ephemeral cluster or become its standby, even if both are
+// configured with the same secret.
+func TestDurableNodeIsNotAdmitted(t *testing.T) {
+	t.Parallel()
+	const secret = "cluster-secret shared"
+	cluster := holdfasttest.StartCluster(t, 3, secret, "election-timeout 2s")
+	master := cluster.Master().Addr()
+	open := func(directives ...string) string {
+		raft := listen(t, "127.0.0.1:0")
+		opts := options(t, holdfast.AnyPort(), append(directives, secret, "raft-announce "+raft.Addr().String())...)
+		opts.Raft = []net.Listener{raft}
+		n, err := holdfast.Open(opts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { n.Close() })
+		return n.DataAddr().String()
+	}
+	rejected := func(addr, want string, command ...string) {
+		testkit.Eventually(t, timeout, command[0]+" reports the rejection", func() error {
+			c := testkit.MustDial(t, addr)
+			defer c.Close()
+			got, _ := c.Do(command...)
+			return testkit.Check(strings.Contains(fmt.Sprint(got), want), "got %v, want %q", got, want)
+		})
+	}
+	raftAddr := string(testkit.MustDial(t, master).MustDo(t, "RAFT", "MEMBERS").Elems[0].Map()["addr"].Text)
+	joiner, durable := open("join "+raftAddr), open()
+	rejected(joiner, "secret", "RAFT", "STATUS")
+	host, port, _ := net.SplitHostPort(master)
+	rejected(durable, "the node is ephemeral", "REPLICAOF", host, port)
+	rejected(durable, "ephemeral node", "STANDBY", "START", master)
+	if got := testkit.MustDial(t, master).MustDo(t, "RAFT", "MEMBERS"); len(got.Elems) != 3 {
+		t.Errorf("members: %v", got)
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // patient keeps an overloaded machine from causing elections that the tests do not expect.
-const patient = "election-timeout 750ms"
+const patient = "election-timeout 1500ms"
 
 // failoverClient returns a function that increments a counter on the master that the Sentinel ports
 // report, without retrying, and checks that no earlier increment was lost.

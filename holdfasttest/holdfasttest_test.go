@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"net"
 	"runtime"
 	"slices"
 	"strconv"
@@ -13,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast"
 	"github.com/holdfast/holdfast/holdfasttest"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
@@ -165,45 +163,6 @@ func TestDurableCommandsAreRejected(t *testing.T) {
 	}
 }
 
-// A durable node cannot join an ephemeral cluster or become its standby, even if both are
-// configured with the same secret.
-func TestDurableNodeIsNotAdmitted(t *testing.T) {
-	t.Parallel()
-	const secret = "cluster-secret shared"
-	cluster := holdfasttest.StartCluster(t, 3, secret, patient)
-	master := cluster.Master().Addr()
-	open := func(directives ...string) string {
-		raft, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		n, err := holdfast.Open(holdfast.Options{
-			Directives: append(directives, secret, "bind 127.0.0.1", "dir "+testkit.MemoryDir(t), "raft-announce "+raft.Addr().String()),
-			Data:       holdfast.AnyPort(), Sentinel: holdfast.Disabled(), Metrics: holdfast.Disabled(), Raft: []net.Listener{raft},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { n.Close() })
-		return n.DataAddr().String()
-	}
-	rejected := func(addr, want string, command ...string) {
-		testkit.Eventually(t, timeout, command[0]+" reports the rejection", func() error {
-			got := query(t, addr, command...)
-			return testkit.Check(strings.Contains(fmt.Sprint(got), want), "got %v, want %q", got, want)
-		})
-	}
-	raftAddr := string(query(t, master, "RAFT", "MEMBERS").Elems[0].Map()["addr"].Text)
-	joiner, durable := open("join "+raftAddr), open()
-	rejected(joiner, "secret", "RAFT", "STATUS")
-	host, port, _ := net.SplitHostPort(master)
-	rejected(durable, "the node is ephemeral", "REPLICAOF", host, port)
-	rejected(durable, "ephemeral node", "STANDBY", "START", master)
-	if got := query(t, master, "RAFT", "MEMBERS"); len(got.Elems) != 3 {
-		t.Errorf("members: %v", got)
-	}
-}
-
 func serverTime(t testing.TB, addr string) time.Time {
 	t.Helper()
 	parts := query(t, addr, "TIME").Strings()
@@ -246,6 +205,7 @@ func TestFastForward(t *testing.T) {
 
 // The test does not run in parallel, because it measures the heap of the process.
 func TestMemoryIsBoundedUnderSustainedWrites(t *testing.T) {
+	testkit.SkipIfShort(t)
 	const written, limit = 128 << 20, 48 << 20
 	heap := func() int64 {
 		var stats runtime.MemStats

@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
-	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/node/full"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
@@ -187,7 +187,7 @@ func (c *backupCall) verify(ctx context.Context) error {
 func (c *backupCall) verifyOne(
 	ctx context.Context, b *backup.Backup, keys backup.Keys, superseded bool,
 ) (newest int64, result string, err error) {
-	err = node.VerifyBackup(ctx, b, c.store, keys, c.prog.warningLogger())
+	err = full.VerifyBackup(ctx, b, c.store, keys, c.prog.warningLogger())
 	switch {
 	case err == nil:
 		return b.To, "intact, restored in memory", nil
@@ -222,7 +222,7 @@ func (c *backupCall) save(ctx context.Context) error {
 	logger := c.prog.warningLogger()
 	w := &backup.Writer{Store: c.store, Release: c.prog.version, Every: snapshotInterval, To: to, Log: logger}
 	if c.cfg.Dir != "" {
-		if err = node.SaveBackup(ctx, c.cfg, logger, w); err == nil {
+		if err = full.SaveBackup(ctx, c.cfg, logger, w); err == nil {
 			fmt.Fprint(c.prog.stdout, offlineBackupNote)
 		}
 	} else {

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/node/full"
 )
 
 func (p program) checkConfigCommand() *cobra.Command {
@@ -36,7 +36,7 @@ func (p program) checkConfig(ctx context.Context, args []string) error {
 	_ = table.Flush()
 	if err == nil {
 		var warnings []string
-		warnings, err = node.Check(ctx, cfg)
+		warnings, err = full.Check(ctx, cfg)
 		cfg.Warnings = append(cfg.Warnings, warnings...)
 	}
 	if err != nil {

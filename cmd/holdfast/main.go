@@ -9,7 +9,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/node/full"
 	"github.com/holdfast/holdfast/internal/sys/buildinfo"
 )
 
@@ -27,10 +27,10 @@ func main() {
 		stdout:     os.Stdout,
 		stderr:     os.Stderr,
 		serve:      nodeRunner{environ: os.Environ()}.run,
-		recover:    node.Recover,
-		rekey:      node.Rekey,
-		export:     node.Export,
-		restore:    node.Restore,
+		recover:    full.Recover,
+		rekey:      full.Rekey,
+		export:     full.Export,
+		restore:    full.Restore,
 	}
 	os.Exit(p.run(ctx))
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/node/full"
 )
 
 // nodeRunner runs a node and reports the node's state to systemd or to a waiting parent process.
@@ -41,7 +42,7 @@ func (s nodeRunner) runOnce(ctx context.Context, cfg *config.Config, log *slog.L
 	if manager != nil {
 		opened.Supervisor = config.SupervisedSystemd
 	}
-	n, err := node.Open(opened)
+	n, err := full.Open(opened)
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,9 @@ func TestImportsFollowLayers(t *testing.T) {
 	}
 }
 
+// A project that imports holdfasttest links only what an in-memory cluster needs.
+func TestTestServerIsLight(t *testing.T) { report(t, checkLight(parse(t, tree()))) }
+
 // The deterministic core does not use clocks, random numbers, files, sockets or goroutines.
 func TestCoreIsDeterministic(t *testing.T) { report(t, checkCore(parse(t, tree()))) }
 
@@ -80,6 +83,8 @@ func TestRulesFindViolations(t *testing.T) {
 		{"the integration module in a unit test", "store/a_test.go", "package store; import " + own + `integration/sessions"`, checkGraph, "integration module"},
 		{"a downward import", "raftfsm/a.go", "package raftfsm; import " + own + `store"`, checkGraph, ""},
 		{"another module's code", "tools/a.go", "package tools", checkGraph, ""},
+		{"a heavy module behind the test server", "holdfasttest/a.go", "package holdfasttest; import " + own + `heavy"`, checkLight, "heavy/a.go: imports filippo.io/age"},
+		{"a heavy module in the test server's tests", "holdfasttest/a_test.go", "package holdfasttest; import " + own + `heavy"`, checkLight, ""},
 		{"a goroutine in the core", "ttl/a.go", "package ttl; func f() { go f() }", checkCore, "ttl/a.go:1: starts a goroutine"},
 		{"a clock in the core", "store/a.go", "package store; import \"time\"; func f() { time.Now() }", checkCore, "reads the clock with time.Now"},
 		{"a duration in the core", "store/a.go", "package store; import \"time\"; const d = time.Second", checkCore, ""},
@@ -98,6 +103,9 @@ func TestRulesFindViolations(t *testing.T) {
 		{"a name that contains default", "cluster/a.go", "package cluster; const DefaultSize = 1", checkFaults, ""},
 	} {
 		root := fstest.MapFS{c.path: {Data: []byte(c.text)}, "tools/go.mod": {Data: []byte("module tools")}}
+		if strings.Contains(c.text, "heavy") {
+			root["heavy/a.go"] = &fstest.MapFile{Data: []byte(`package heavy; import "filippo.io/age"`)}
+		}
 		violations := strings.Join(c.check(parse(t, root)), "\n")
 		if c.want == "" && violations != "" || !strings.Contains(violations, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, violations, c.want)

@@ -43,7 +43,7 @@ var dependencies = map[string][]string{
 	"github.com/hashicorp/raft-wal":         {"internal/consensus/logstore", "internal/consensus/walfs"},
 	"github.com/klauspost/compress":         {"internal/ops/backup"},
 	"github.com/minio/minio-go/v7":          {"internal/ops/backup"},
-	"github.com/prometheus/client_golang":   {"internal/frontend/exporter", "internal/ops", "internal/node"},
+	"github.com/prometheus/client_golang":   {"internal/frontend/exporter", "internal/ops"},
 	"github.com/prometheus/client_model":    nil,
 	"github.com/prometheus/common":          nil,
 	"github.com/spf13/cobra":                {"cmd"},
@@ -54,6 +54,14 @@ var dependencies = map[string][]string{
 	"go.etcd.io/bbolt":                      {"internal/consensus/logstore"},
 	"golang.org/x/crypto":                   {"cmd", "internal/security", "internal/consensus"},
 	"golang.org/x/sys":                      {"cmd", "internal"},
+}
+
+// light lists the only third-party modules that holdfasttest may import, directly or through other
+// packages of this module. The features that need more are added by internal/node/full.
+var light = []string{
+	"github.com/KimMachineGun/automemlimit", "github.com/dchest/siphash", "github.com/dustin/go-humanize",
+	"github.com/hashicorp/go-hclog", "github.com/hashicorp/raft", "github.com/tidwall/redcon",
+	"github.com/zeebo/xxh3", "golang.org/x/crypto", "golang.org/x/sys",
 }
 
 // core lists the packages of the deterministic core, whose results must depend only on the

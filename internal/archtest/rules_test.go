@@ -62,6 +62,28 @@ func checkImport(s source, imported string) string {
 	return ""
 }
 
+// checkLight reports the imports that make holdfasttest link a module that is not listed in light.
+func checkLight(sources []source) []string {
+	var violations []string
+	linked := []string{"holdfasttest"}
+	for i := 0; i < len(linked); i++ {
+		for _, s := range sources {
+			if s.test || s.dir != linked[i] {
+				continue
+			}
+			for _, imported := range s.imports {
+				rest, inModule := strings.CutPrefix(imported, module)
+				if dir := path.Join(".", rest); inModule && !slices.Contains(linked, dir) {
+					linked = append(linked, dir)
+				} else if external(imported) && !within(imported, light) {
+					violations = append(violations, fmt.Sprintf("%s: imports %s, which holdfasttest must not link", s.path, imported))
+				}
+			}
+		}
+	}
+	return violations
+}
+
 // checkCore reports sources of nondeterminism in the core packages.
 func checkCore(sources []source) []string {
 	var violations []string

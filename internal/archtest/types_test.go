@@ -25,7 +25,7 @@ var configRecord = regexp.MustCompile(`(Config|Options|Spec)$`)
 // oversized lists the types and packages that are exempt from the limits, with the reason for each.
 var oversized = map[string]string{
 	"internal/consensus/raftnode.Node": "wires up the components of a Raft node and is their single API",
-	"internal/node.Node":               "the composition root has one field per component",
+	"internal/node":                    "the stages of the composition root have one field per component",
 	"internal/redis/lua.State":         "all VM operations share one stack and one budget, on the hot path",
 	"internal/redis/lua.builder":       "a single-pass compiler: parsing and code generation update the same function state",
 	"respserver.client":                "pipelines, transactions and the CLIENT commands share the state of one connection",

@@ -2,9 +2,7 @@ package node
 
 import (
 	"crypto/tls"
-	"io"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -22,7 +20,7 @@ func securePorts(first int, certs string) []string {
 	return append(
 		authority.Directives(certs),
 		"port", "0", "tls-port", strconv.Itoa(first), "sentinel-port", "0", "sentinel-tls-port", strconv.Itoa(first+1),
-		"metrics-port", strconv.Itoa(first+2), "metrics-tls", "yes",
+		"metrics-port", "0",
 	)
 }
 
@@ -44,70 +42,6 @@ func mustDialTLS(t *testing.T, addr net.Addr, cfg *tls.Config) *testkit.Client {
 		t.Fatal(err)
 	}
 	return c
-}
-
-func withoutCertificate(cfg *tls.Config) *tls.Config {
-	cfg = cfg.Clone()
-	cfg.Certificates = nil
-	return cfg
-}
-
-// A node can run with only TLS ports, which it then advertises. By default, clients need a
-// certificate but load balancer probes do not.
-func TestAllPortsWithTLS(t *testing.T) {
-	t.Parallel()
-	ca, dir := authority.New(t), t.TempDir()
-	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
-	i := openReady(t, Config{Directives: localConfig(t, securePorts(testkit.Ports(t), dir)...)})
-	known := ca.Client(t)
-	data := mustDialTLS(t, i.DataAddr(), known)
-	data.MustDo(t, "SET", "k", "v")
-	_, port, _ := net.SplitHostPort(i.DataAddr().String())
-	info := testkit.ParseInfo(string(data.MustDo(t, "INFO").Text))
-	if info["tcp_port"] != port {
-		t.Errorf("INFO reports tcp_port:%s, want %s", info["tcp_port"], port)
-	}
-	for _, name := range []string{"tls_server_cert_expires_in_seconds", "tls_ca_cert_expires_in_seconds", "tls_sentinel_server_cert_expires_in_seconds"} {
-		if left, err := strconv.Atoi(info[name]); err != nil || left < 364*24*3600 || left > 365*24*3600 {
-			t.Errorf("INFO reports %s:%s, want a year", name, info[name])
-		}
-	}
-	if got := mustDialTLS(t, i.SentinelAddr(), known).MustDo(t, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster").Strings(); strings.Join(got, ":") != i.DataAddr().String() {
-		t.Errorf("the Sentinel port reports %q, want %s", got, i.DataAddr())
-	}
-	for name, addr := range map[string]net.Addr{"data": i.DataAddr(), "sentinel": i.SentinelAddr()} {
-		// In TLS 1.3, the client finishes its handshake before it learns of the rejection.
-		if c, err := dialTLS(t, addr, withoutCertificate(known)); err == nil {
-			if _, err := c.Do("PING"); err == nil {
-				t.Errorf("%s: a client without a certificate is served", name)
-			}
-		}
-	}
-	for _, page := range []struct {
-		path string
-		cfg  *tls.Config
-		want int
-	}{
-		{"/readyz", withoutCertificate(known), http.StatusOK},
-		{"/metrics", withoutCertificate(known), http.StatusForbidden},
-		{"/", withoutCertificate(known), http.StatusForbidden},
-		{"/status.json", withoutCertificate(known), http.StatusForbidden},
-		{"/metrics", known, http.StatusOK},
-	} {
-		client := http.Client{Transport: &http.Transport{TLSClientConfig: page.cfg, DisableKeepAlives: true}}
-		got, err := client.Get("https://" + i.MetricsAddr().String() + page.path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, err := io.ReadAll(got.Body)
-		_ = got.Body.Close()
-		if metric := `holdfast_certificate_expiry_seconds{certificate="server",port="sentinel"} 3.`; got.StatusCode == http.StatusOK && page.path == "/metrics" && !strings.Contains(string(text), metric) {
-			t.Errorf("%s has no line %s, %v", page.path, metric, err)
-		}
-		if got.StatusCode != page.want {
-			t.Errorf("%s returned %s, want %d", page.path, got.Status, page.want)
-		}
-	}
 }
 
 // CONFIG SET rejects unusable TLS files and changes nothing. Valid files apply to new connections,
@@ -137,7 +71,7 @@ func TestUnusableCertificatesPreventStartup(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, authority.KeyFile)); err != nil {
 		t.Fatal(err)
 	}
-	i, err := Open(Config{Directives: localConfig(t, securePorts(testkit.Ports(t), dir)...)})
+	i, err := Open(Config{Extensions: onDisk, Tune: smallFiles, Directives: localConfig(t, securePorts(testkit.Ports(t), dir)...)})
 	if err == nil {
 		_ = i.Close()
 	}
@@ -152,56 +86,79 @@ func TestClientsReceiveMatchingPorts(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()
 	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
-	withStableMaster(t, func(t testing.TB, times []string) {
-		first, own := testkit.Ports(t), map[string][]string{}
-		for i, id := range []string{"n1", "n2", "n3"} {
-			own[id] = []string{"tls-port", itoa(first + i), "sentinel-tls-port", itoa(first + 3 + i)}
-		}
-		all := trio(t, own, append(append(authority.Directives(dir), "tls-replication", "yes"), times...)...)
-		master := waitMaster(t, all...)
-		next := others(all, master)[0]
-		secure := func(port int) *testkit.Client {
-			conn, err := (&tls.Dialer{Config: ca.Client(t)}).DialContext(t.Context(), "tcp", testkit.Loopback(port))
-			if err != nil {
-				t.Fatal(err)
-			}
-			return testkit.NewClient(conn, soon)
-		}
-		port := func(m *member, tls bool) string {
-			if tls {
-				return itoa(m.cfg.TLS.Port)
-			}
-			return itoa(m.cfg.Port)
-		}
-		for _, tls := range []bool{false, true} {
-			replica, sentinel := testkit.MustDial(t, next.data()), testkit.MustDial(t, next.sentinel())
-			if tls {
-				replica, sentinel = secure(next.cfg.TLS.Port), secure(next.cfg.SentinelTLS.Port)
-			}
-			defer replica.Close()
-			defer sentinel.Close()
-			want, other := port(master, tls), port(next, tls)
-			for _, got := range []string{
-				sentinel.MustDo(t, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster").String(),
-				sentinel.MustDo(t, "INFO", "sentinel").String(), replica.MustDo(t, "ROLE").String(), replica.MustDo(t, "INFO", "replication").String(),
-			} {
-				if !strings.Contains(got, want) {
-					t.Errorf("with TLS %t: the master at port %s is reported as %s", tls, want, got)
-				}
-			}
-			if got := sentinel.MustDo(t, "SENTINEL", "REPLICAS", "mymaster").String(); !strings.Contains(got, other) {
-				t.Errorf("with TLS %t: the replica at port %s is reported as %s", tls, other, got)
-			}
-			sentinel.MustDo(t, "SUBSCRIBE", "+switch-master")
-			defer func() {
-				event, err := sentinel.ReadWithin(soon)
-				if line := "mymaster 127.0.0.1 " + want + " 127.0.0.1 " + other; err != nil || !strings.Contains(event.String(), line) {
-					t.Errorf("with TLS %t: the event is %v, %v; want %s", tls, event, err, line)
-				}
-			}()
-		}
-		if _, err := master.do("FAILOVER", "TO", "127.0.0.1", port(next, true)); err != nil {
+	first, own := testkit.Ports(t), map[string][]string{}
+	for i, id := range []string{"n1", "n2", "n3"} {
+		own[id] = []string{"tls-port", itoa(first + i), "sentinel-tls-port", itoa(first + 3 + i)}
+	}
+	all := trio(t, own, append(authority.Directives(dir), "tls-replication", "yes")...)
+	master := waitMaster(t, all...)
+	next := others(all, master)[0]
+	secure := func(port int) *testkit.Client {
+		conn, err := (&tls.Dialer{Config: ca.Client(t)}).DialContext(t.Context(), "tcp", testkit.Loopback(port))
+		if err != nil {
 			t.Fatal(err)
 		}
-	})
+		return testkit.NewClient(conn, soon)
+	}
+	port := func(m *member, tls bool) string {
+		if tls {
+			return itoa(m.cfg.TLS.Port)
+		}
+		return itoa(m.cfg.Port)
+	}
+	for _, tls := range []bool{false, true} {
+		replica, sentinel := testkit.MustDial(t, next.data()), testkit.MustDial(t, next.sentinel())
+		if tls {
+			replica, sentinel = secure(next.cfg.TLS.Port), secure(next.cfg.SentinelTLS.Port)
+		}
+		defer replica.Close()
+		defer sentinel.Close()
+		want, other := port(master, tls), port(next, tls)
+		for _, got := range []string{
+			sentinel.MustDo(t, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster").String(),
+			sentinel.MustDo(t, "INFO", "sentinel").String(), replica.MustDo(t, "ROLE").String(), replica.MustDo(t, "INFO", "replication").String(),
+		} {
+			if !strings.Contains(got, want) {
+				t.Errorf("with TLS %t: the master at port %s is reported as %s", tls, want, got)
+			}
+		}
+		if got := sentinel.MustDo(t, "SENTINEL", "REPLICAS", "mymaster").String(); !strings.Contains(got, other) {
+			t.Errorf("with TLS %t: the replica at port %s is reported as %s", tls, other, got)
+		}
+		sentinel.MustDo(t, "SUBSCRIBE", "+switch-master")
+		defer func() {
+			event, err := sentinel.ReadWithin(soon)
+			if line := "mymaster 127.0.0.1 " + want + " 127.0.0.1 " + other; err != nil || !strings.Contains(event.String(), line) {
+				t.Errorf("with TLS %t: the event is %v, %v; want %s", tls, event, err, line)
+			}
+		}()
+	}
+	if _, err := master.do("FAILOVER", "TO", "127.0.0.1", port(next, true)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// P7: 1,000 stalled handshakes do not delay valid clients.
+func TestStalledHandshakesDoNotDelayClients(t *testing.T) {
+	testkit.SkipIfShort(t)
+	ca, dir := authority.New(t), t.TempDir()
+	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
+	known := ca.Client(t)
+	first := testkit.Ports(t)
+	i := openReady(t, Config{Directives: localConfig(t, securePorts(first, dir)...)})
+	for range 1000 {
+		conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", i.DataAddr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if _, err := conn.Write([]byte{0x16}); err != nil { // the first byte of a handshake
+			t.Fatal(err)
+		}
+	}
+	mustDialTLS(t, i.DataAddr(), known).MustDo(t, "PING")
+	mustDialTLS(t, i.SentinelAddr(), known).MustDo(t, "PING")
+	if n := i.node.sockets.failedHandshakes(); n > 0 {
+		t.Errorf("the clients were served only after %d stalled handshakes had ended", n)
+	}
 }

@@ -5,16 +5,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/ha/users"
 	"github.com/holdfast/holdfast/internal/ops/limits"
-	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/security/certs"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/durable"
+	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/store"
 )
 
 // Check reports whether the current user could start a node with configuration c on this machine.
@@ -24,9 +29,7 @@ import (
 // or the snapshots.
 func Check(ctx context.Context, c *config.Config) (warnings []string, err error) {
 	_, usersErr := users.Read(c)
-	_, backups := pitr.NewWriter(c)
-	err = errors.Join(usersErr, certs.CheckPorts(c), backups,
-		c.CheckScriptMemory(limits.MachineMemory()))
+	err = errors.Join(usersErr, certs.CheckPorts(c), c.CheckScriptMemory(limits.MachineMemory()))
 	return users.Warnings(c), errors.Join(err, checkCluster(*c), checkListeners(ctx, c), checkLogFile(c))
 }
 
@@ -36,7 +39,7 @@ func checkCluster(c config.Config) error {
 		return err
 	}
 	c.NodeID = cmp.Or(id, "generated")
-	if err := raftnode.Check(new(Node).bootstrapConfig(&c)); err != nil || c.Ephemeral {
+	if err := raftnode.Check(bootstrapConfig(&c, new(Node).findCluster)); err != nil || c.Ephemeral {
 		return err
 	}
 	_, err = registry.StoredRunID(c.Dir)
@@ -69,4 +72,30 @@ func checkLogFile(c *config.Config) error {
 		return fmt.Errorf("logfile: %w", err)
 	}
 	return nil
+}
+
+// DirOptions returns the options for opening the data directory of a stopped node.
+func DirOptions(cfg *config.Config, driver raftlog.Driver, log *slog.Logger) (*datadir.Options, error) {
+	if cfg.Ephemeral {
+		return nil, ErrEphemeral
+	}
+	table, err := LogTable()
+	if err != nil {
+		return nil, err
+	}
+	own := *cfg // the advertised address depends on the ID
+	if own.NodeID, err = nodeID(cfg); err != nil {
+		return nil, err
+	}
+	c := raftnode.Config{
+		NodeID: own.NodeID, Dir: cfg.Dir, Advertise: own.AdvertisedRaft(), Secret: cfg.ClusterSecret, Password: cfg.NodePassword(), Join: cfg.Join,
+		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
+		Log: raftnode.LogConfig{Driver: driver, Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
+		// The FSM is used only to verify that the snapshot can be restored.
+		FSM: raftfsm.New(raftfsm.Config{Store: store.New(cfg.Databases), Lookup: table.ByName, Clock: clock.System{}, Log: log}),
+	}
+	for _, p := range cfg.Peers {
+		c.Peers = append(c.Peers, datadir.Peer(p))
+	}
+	return c.DirOptions()
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -26,7 +27,7 @@ func (w *writer) write(all []*member, stop <-chan struct{}) {
 	for _, m := range all {
 		sentinels = append(sentinels, m.sentinel())
 	}
-	f := testkit.NewSentinelClient(sentinels, time.Second)
+	f := testkit.NewSentinelClient(sentinels, soon)
 	defer f.Close()
 	for n := int64(1); ; n++ {
 		select {
@@ -37,6 +38,8 @@ func (w *writer) write(all []*member, stop <-chan struct{}) {
 		if _, _, err := f.Do("SET", w.key, itoa(int(n))); err == nil {
 			w.acked.Store(n)
 			w.count.Add(1)
+		} else {
+			testkit.Pause(context.Background(), time.Millisecond) // leaves the CPU to the nodes
 		}
 	}
 }
@@ -78,59 +81,56 @@ func equalDigests(t testing.TB, all []*member) {
 // rejoins as a replica with the same state.
 func TestFailover(t *testing.T) {
 	t.Parallel()
-	always := t
-	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, times...)
-		master := waitMaster(t, all...)
-		rest := others(all, master)
-		events := testkit.MustDial(t, rest[0].sentinel())
-		events.MustDo(t, "SUBSCRIBE", "+switch-master")
-		writers, stop := startWriters(all, 4)
-		defer stop()
-		testkit.Eventually(t, soon, "writes succeed", func() error {
-			return testkit.Check(total(writers) > 100, "%d", total(writers))
-		})
-		idle := master.dial()
-		idle.MustDo(t, "PING")
+	all := trio(t, nil)
+	master := waitMaster(t, all...)
+	rest := others(all, master)
+	events := testkit.MustDial(t, rest[0].sentinel())
+	events.MustDo(t, "SUBSCRIBE", "+switch-master")
+	writers, stop := startWriters(all, 4)
+	defer stop()
+	testkit.Eventually(t, soon, "writes succeed", func() error {
+		return testkit.Check(total(writers) > 100, "%d", total(writers))
+	})
+	idle := master.dial()
+	idle.MustDo(t, "PING")
 
-		halted := testkit.Now()
-		master.halt()
-		if err := idle.WaitClosed(soon); err != nil {
-			t.Errorf("a client of the old master: %v", err)
-		}
-		event, err := events.ReadWithin(soon)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Logf("+switch-master arrived %v after the shutdown started", testkit.Now()-halted)
-		next := switchedMaster(t, rest, event)
-		if got := fmt.Sprintf("mymaster 127.0.0.1 %d 127.0.0.1 %d", master.cfg.Port, next.cfg.Port); string(event.Elems[2].Text) != got {
-			t.Errorf("+switch-master payload is %s, want %s", event.Elems[2].Text, got)
-		}
-		follower := others(rest, next)[0]
-		testkit.Eventually(t, soon, "the third node logs the new master", func() error {
-			want := follower.cfg.NodeID + " follows " + next.cfg.NodeID
-			return testkit.Check(strings.Contains(follower.log.String(), want), "%q is not in the log", want)
-		})
-		before := total(writers)
-		testkit.Eventually(t, soon, "writes succeed at the new master", func() error {
-			return testkit.Check(total(writers) > before+100, "%d of %d", total(writers), before)
-		})
-		master.start()
-		waitHealthy(t, all)
-		stop()
-		equalDigests(always, all)
-		for _, w := range writers {
-			for _, m := range all { // every node, including the replicas, must have the write
-				r, err := m.do("GET", w.key)
-				if err != nil {
-					t.Errorf("%s: GET returned %v", m.cfg.NodeID, err)
-				} else if r.Int() < w.acked.Load() {
-					always.Errorf("%s has %s = %v; %d was acknowledged", m.cfg.NodeID, w.key, r, w.acked.Load())
-				}
+	halted := testkit.Now()
+	master.halt()
+	if err := idle.WaitClosed(soon); err != nil {
+		t.Errorf("a client of the old master: %v", err)
+	}
+	event, err := events.ReadWithin(soon)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("+switch-master arrived %v after the shutdown started", testkit.Now()-halted)
+	next := switchedMaster(t, rest, event)
+	if got := fmt.Sprintf("mymaster 127.0.0.1 %d 127.0.0.1 %d", master.cfg.Port, next.cfg.Port); string(event.Elems[2].Text) != got {
+		t.Errorf("+switch-master payload is %s, want %s", event.Elems[2].Text, got)
+	}
+	follower := others(rest, next)[0]
+	testkit.Eventually(t, soon, "the third node logs the new master", func() error {
+		want := follower.cfg.NodeID + " follows " + next.cfg.NodeID
+		return testkit.Check(strings.Contains(follower.log.String(), want), "%q is not in the log", want)
+	})
+	before := total(writers)
+	testkit.Eventually(t, soon, "writes succeed at the new master", func() error {
+		return testkit.Check(total(writers) > before+100, "%d of %d", total(writers), before)
+	})
+	master.start()
+	waitHealthy(t, all)
+	stop()
+	equalDigests(t, all)
+	for _, w := range writers {
+		for _, m := range all { // every node, including the replicas, must have the write
+			r, err := m.do("GET", w.key)
+			if err != nil {
+				t.Errorf("%s: GET returned %v", m.cfg.NodeID, err)
+			} else if r.Int() < w.acked.Load() {
+				t.Errorf("%s has %s = %v; %d was acknowledged", m.cfg.NodeID, w.key, r, w.acked.Load())
 			}
 		}
-	})
+	}
 }
 
 // switchedMaster returns the new master named in a +switch-master event. It checks that the master
@@ -164,17 +164,15 @@ func TestLostQuorum(t *testing.T) {
 	for _, role := range []string{"master", "slave"} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
-			withStableMaster(t, func(test testing.TB, times []string) { testLostQuorum(t, test, role, times) })
+			testLostQuorum(t, role)
 		})
 	}
 }
 
-// testLostQuorum stops all nodes except one with the given role. Timing-dependent failures are
-// reported to t and cause a retry. Other failures are reported to the always parameter and fail the
-// test.
-func testLostQuorum(always, t testing.TB, role string, times []string) {
+// testLostQuorum stops all nodes except one with the given role.
+func testLostQuorum(t *testing.T, role string) {
 	t.Helper()
-	all := trio(t, nil, times...)
+	all := trio(t, nil)
 	last := waitMaster(t, all...)
 	last.dial().MustDo(t, "SET", "kept", "value")
 	if role == "slave" {
@@ -197,18 +195,18 @@ func testLostQuorum(always, t testing.TB, role string, times []string) {
 			t.Errorf("a client of the master without quorum: %v", err)
 		}
 	}
-	checkNoQuorum(always, t, last)
+	checkNoQuorum(t, last)
 	rest[0].start()
 	next := waitMaster(t, last, rest[0])
 	if r, err := next.do("GET", "kept"); err != nil {
 		t.Errorf("GET returned %v after quorum is back", err)
 	} else if string(r.Text) != "value" {
-		always.Errorf("GET returned %v after quorum is back", r)
+		t.Errorf("GET returned %v after quorum is back", r)
 	}
 }
 
 // checkNoQuorum checks that m does not serve any request that requires a quorum.
-func checkNoQuorum(always, t testing.TB, m *member) {
+func checkNoQuorum(t *testing.T, m *member) {
 	t.Helper()
 	for _, line := range []string{"SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "SENTINEL MASTERS", "HELLO 3", "SUBSCRIBE +switch-master", "ROLE"} {
 		if r, err := doAt(m.sentinel(), strings.Fields(line)...); err == nil || strings.HasPrefix(r.String(), "-") {
@@ -228,12 +226,12 @@ func checkNoQuorum(always, t testing.TB, m *member) {
 		t.Errorf("without quorum ROLE reports %s, %v", role, err)
 	}
 	if r, err := m.do("SET", "kept", "lost"); err == nil {
-		always.Errorf("without quorum SET returned %v", r)
+		t.Errorf("without quorum SET returned %v", r)
 	} else if !strings.HasPrefix(err.Error(), "READONLY ") {
 		t.Errorf("without quorum SET returned %v", err)
 	}
 	if err := m.node.status.VerifyMaster(t.Context()); err == nil {
-		always.Error("/leader succeeded without quorum")
+		t.Error("/leader succeeded without quorum")
 	}
 	if err := m.node.status.Ready(t.Context()); err == nil {
 		t.Error("/readyz succeeded without a master")
@@ -246,48 +244,31 @@ func checkNoQuorum(always, t testing.TB, m *member) {
 // Cluster-wide settings that are changed on the master reach every node without causing a warning.
 func TestReplicatedSettings(t *testing.T) {
 	t.Parallel()
-	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, times...)
-		master := waitMaster(t, all...)
-		if _, err := others(all, master)[0].do("CONFIG", "SET", "proto-max-bulk-len", "2mb"); err == nil {
-			t.Error("a replica changed a cluster-wide setting")
-		}
-		if _, err := master.do("CONFIG", "SET", "proto-max-bulk-len", "2mb"); err != nil {
+	all := trio(t, nil)
+	master := waitMaster(t, all...)
+	if _, err := others(all, master)[0].do("CONFIG", "SET", "proto-max-bulk-len", "2mb"); err == nil {
+		t.Error("a replica changed a cluster-wide setting")
+	}
+	if _, err := master.do("CONFIG", "SET", "proto-max-bulk-len", "2mb"); err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range all {
+		testkit.Eventually(t, soon, "the setting reaches "+m.cfg.NodeID, func() error {
+			r, err := m.do("CONFIG", "GET", "proto-max-bulk-len")
+			return errors.Join(err, testkit.Check(string(r.Map()["proto-max-bulk-len"].Text) == "2097152", "got %v", r))
+		})
+		c := m.dial()
+		if err := c.SendBytes([]byte("*2\r\n$4\r\nECHO\r\n$3000000\r\n")); err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range all {
-			testkit.Eventually(t, soon, "the setting reaches "+m.cfg.NodeID, func() error {
-				r, err := m.do("CONFIG", "GET", "proto-max-bulk-len")
-				return errors.Join(err, testkit.Check(string(r.Map()["proto-max-bulk-len"].Text) == "2097152", "got %v", r))
-			})
-			c := m.dial()
-			if err := c.SendBytes([]byte("*2\r\n$4\r\nECHO\r\n$3000000\r\n")); err != nil {
-				t.Fatal(err)
-			}
-			if r, err := c.Read(); err != nil || !strings.Contains(r.String(), "invalid bulk length") {
-				t.Errorf("%s: oversized bulk string returned %v, %v", m.cfg.NodeID, r, err)
-			}
-			if got := strings.Contains(m.log.String(), "cluster-wide settings are overriding"); got {
-				t.Errorf("%s warned about a deliberate change", m.cfg.NodeID)
-			}
+		if r, err := c.Read(); err != nil || !strings.Contains(r.String(), "invalid bulk length") {
+			t.Errorf("%s: oversized bulk string returned %v, %v", m.cfg.NodeID, r, err)
 		}
-		equalDigests(t, all)
-	})
-}
-
-// doOnMaster retries a command until the master accepts it or rejects it as too large. Retries are
-// needed because a stalled disk may trigger an election.
-func doOnMaster(t *testing.T, all []*member, args ...string) (id string, err error) {
-	t.Helper()
-	testkit.Eventually(t, soon, args[0]+" is accepted or rejected", func() error {
-		master := waitMaster(t, all...)
-		id = master.cfg.NodeID
-		if _, err = master.do(args...); err != nil && !strings.Contains(err.Error(), "max-entry-bytes") {
-			return err
+		if got := strings.Contains(m.log.String(), "cluster-wide settings are overriding"); got {
+			t.Errorf("%s warned about a deliberate change", m.cfg.NodeID)
 		}
-		return nil
-	})
-	return id, err
+	}
+	equalDigests(t, all)
 }
 
 // A node started with different replicated settings uses the cluster's values instead, so it never
@@ -319,13 +300,13 @@ func TestClusterSettingsOverrideConfig(t *testing.T) {
 	}
 	limit := map[string]int{itoa(2 << 20): 2 << 20, itoa(3 << 20): 3 << 20}[seed]
 	for range all { // repeat with a different master each time
-		if id, err := doOnMaster(t, all, "SET", "k", strings.Repeat("x", limit-1000)); err != nil {
-			t.Errorf("%s rejected a command below the limit: %v", id, err)
-		}
-		if id, err := doOnMaster(t, all, "MSET", "a", strings.Repeat("x", limit/2), "b", strings.Repeat("x", limit/2)); err == nil {
-			t.Errorf("%s accepted a command above the limit", id)
-		}
 		master := waitMaster(t, all...)
+		if _, err := master.do("SET", "k", strings.Repeat("x", limit-1000)); err != nil {
+			t.Errorf("%s rejected a command below the limit: %v", master.cfg.NodeID, err)
+		}
+		if _, err := master.do("MSET", "a", strings.Repeat("x", limit/2), "b", strings.Repeat("x", limit/2)); err == nil || !strings.Contains(err.Error(), "max-entry-bytes") {
+			t.Errorf("a command above the limit on %s: %v", master.cfg.NodeID, err)
+		}
 		master.halt()
 		waitMaster(t, others(all, master)...)
 		master.start()
@@ -337,25 +318,23 @@ func TestClusterSettingsOverrideConfig(t *testing.T) {
 // ports.
 func TestMemberRecords(t *testing.T) {
 	t.Parallel()
-	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, times...)
-		master := waitMaster(t, all...)
-		moved := others(all, master)[0]
-		moved.halt()
-		spare := testkit.Ports(t)
-		moved.cfg.Port, moved.cfg.SentinelPort = spare, spare+1
-		moved.start()
-		for _, m := range all {
-			testkit.Eventually(t, soon, m.cfg.NodeID+" has the new address", func() error {
-				got := m.node.members.Committed()[moved.cfg.NodeID]
-				return testkit.Check(got.DataPort == spare && got.SentinelPort == spare+1, "got %+v", got)
-			})
-		}
-		waitHealthy(t, all)
-		equalDigests(t, all)
-		replicas, err := doAt(master.sentinel(), "SENTINEL", "REPLICAS", "mymaster")
-		if err != nil || !strings.Contains(replicas.String(), moved.data()) {
-			t.Errorf("the Sentinel port shows %v, %v", replicas, err)
-		}
-	})
+	all := trio(t, nil)
+	master := waitMaster(t, all...)
+	moved := others(all, master)[0]
+	moved.halt()
+	spare := testkit.Ports(t)
+	moved.cfg.Port, moved.cfg.SentinelPort = spare, spare+1
+	moved.start()
+	for _, m := range all {
+		testkit.Eventually(t, soon, m.cfg.NodeID+" has the new address", func() error {
+			got := m.node.members.Committed()[moved.cfg.NodeID]
+			return testkit.Check(got.DataPort == spare && got.SentinelPort == spare+1, "got %+v", got)
+		})
+	}
+	waitHealthy(t, all)
+	equalDigests(t, all)
+	replicas, err := doAt(master.sentinel(), "SENTINEL", "REPLICAS", "mymaster")
+	if err != nil || !strings.Contains(replicas.String(), moved.data()) {
+		t.Errorf("the Sentinel port shows %v, %v", replicas, err)
+	}
 }

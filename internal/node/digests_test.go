@@ -3,7 +3,6 @@ package node
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -38,32 +37,29 @@ func (m *member) digests() adminapi.DigestStatus { return m.node.digests.Digests
 // P6: when the digests match, every node reports agreement and none raises an alarm.
 func TestCheckpointsAgree(t *testing.T) {
 	t.Parallel()
-	always := t
-	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, slices.Concat(frequentDigests, times)...)
-		writeSome(t, waitMaster(t, all...), 100)
-		testkit.Eventually(t, soon, "a checkpoint all nodes agree on", func() error {
-			for _, m := range all {
-				s := m.digests()
-				if s.Verdict != adminapi.VerdictAgree || s.Agreed == 0 || len(s.Nodes) != 3 {
-					return fmt.Errorf("%s: %+v", m.cfg.NodeID, s)
-				}
-				if s.Nodes[0].ID != m.cfg.NodeID || s.Nodes[0].Computed != s.Nodes[1].Computed || s.Nodes[1].Computed != s.Nodes[2].Running {
-					return fmt.Errorf("%s: %+v", m.cfg.NodeID, s.Nodes)
-				}
-			}
-			return nil
-		})
-		reply := all[0].dial().MustDo(t, "RAFT", "DIGEST")
-		if len(reply.Elems) != 8 || string(reply.Elems[3].Text) != adminapi.VerdictAgree {
-			t.Errorf("RAFT DIGEST returned %v", reply)
-		}
+	all := trio(t, nil, frequentDigests...)
+	writeSome(t, waitMaster(t, all...), 100)
+	testkit.Eventually(t, soon, "a checkpoint all nodes agree on", func() error {
 		for _, m := range all {
-			if m.node.digests.Stats().Differs || strings.Contains(m.log.String(), "digests differ") {
-				always.Errorf("%s raises an alarm", m.cfg.NodeID)
+			s := m.digests()
+			if s.Verdict != adminapi.VerdictAgree || s.Agreed == 0 || len(s.Nodes) != 3 {
+				return fmt.Errorf("%s: %+v", m.cfg.NodeID, s)
+			}
+			if s.Nodes[0].ID != m.cfg.NodeID || s.Nodes[0].Computed != s.Nodes[1].Computed || s.Nodes[1].Computed != s.Nodes[2].Running {
+				return fmt.Errorf("%s: %+v", m.cfg.NodeID, s.Nodes)
 			}
 		}
+		return nil
 	})
+	reply := all[0].dial().MustDo(t, "RAFT", "DIGEST")
+	if len(reply.Elems) != 8 || string(reply.Elems[3].Text) != adminapi.VerdictAgree {
+		t.Errorf("RAFT DIGEST returned %v", reply)
+	}
+	for _, m := range all {
+		if m.node.digests.Stats().Differs || strings.Contains(m.log.String(), "digests differ") {
+			t.Errorf("%s raises an alarm", m.cfg.NodeID)
+		}
+	}
 }
 
 // P6: if one of three nodes has a different state, it stops with an explanation and the other two
@@ -73,37 +69,35 @@ func TestDivergentNodeStops(t *testing.T) {
 	for _, role := range []string{"master", "replica"} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
-			withStableMaster(t, func(t testing.TB, times []string) {
-				all := trio(t, nil, slices.Concat(frequentDigests, times)...)
-				divergent := waitMaster(t, all...)
-				if role == "replica" {
-					divergent = others(all, divergent)[0]
+			all := trio(t, nil, frequentDigests...)
+			divergent := waitMaster(t, all...)
+			if role == "replica" {
+				divergent = others(all, divergent)[0]
+			}
+			rest := others(all, divergent)
+			corruptState(divergent)
+			stopped := make(chan error, 1)
+			go func() { stopped <- divergent.wait(soon) }()
+			for range 2000 {
+				for _, m := range all {
+					_, _ = m.do("SET", "k", "v") // succeeds only on the master
 				}
-				rest := others(all, divergent)
-				corruptState(divergent)
-				stopped := make(chan error, 1)
-				go func() { stopped <- divergent.wait(soon) }()
-				for range 2000 {
-					for _, m := range all {
-						_, _ = m.do("SET", "k", "v") // succeeds only on the master
-					}
-					if strings.Contains(divergent.log.String(), "is corrupt") {
-						break
+				if strings.Contains(divergent.log.String(), "is corrupt") {
+					break
+				}
+			}
+			if err := <-stopped; !errors.Is(err, digestcheck.ErrCorrupt) || !strings.Contains(err.Error(), "at log index") {
+				t.Fatalf("%s exited with %v", divergent.cfg.NodeID, err)
+			}
+			master := waitMaster(t, rest...)
+			writeSome(t, master, 100)
+			testkit.Eventually(t, soon, "the others agree", func() error {
+				for _, m := range rest {
+					if s := m.digests(); s.Verdict != adminapi.VerdictAgree || m.node.digests.Stats().Differs {
+						return fmt.Errorf("%s: %+v", m.cfg.NodeID, s)
 					}
 				}
-				if err := <-stopped; !errors.Is(err, digestcheck.ErrCorrupt) || !strings.Contains(err.Error(), "at log index") {
-					t.Fatalf("%s exited with %v", divergent.cfg.NodeID, err)
-				}
-				master := waitMaster(t, rest...)
-				writeSome(t, master, 100)
-				testkit.Eventually(t, soon, "the others agree", func() error {
-					for _, m := range rest {
-						if s := m.digests(); s.Verdict != adminapi.VerdictAgree || m.node.digests.Stats().Differs {
-							return fmt.Errorf("%s: %+v", m.cfg.NodeID, s)
-						}
-					}
-					return nil
-				})
+				return nil
 			})
 		})
 	}
@@ -112,22 +106,20 @@ func TestDivergentNodeStops(t *testing.T) {
 // P6: with only two digests there is no majority, so both nodes keep running and raise an alarm.
 func TestTwoDigestsRaiseAnAlarm(t *testing.T) {
 	t.Parallel()
-	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, slices.Concat(frequentDigests, times)...)
-		master := waitMaster(t, all...)
-		gone := others(all, master)[0]
-		gone.halt()
-		corruptState(master)
-		writeSome(t, master, 60)
-		for _, m := range others(all, gone) {
-			testkit.Eventually(t, soon, m.cfg.NodeID+" raises an alarm", func() error {
-				s := m.digests()
-				return testkit.Check(s.Verdict == adminapi.VerdictDiffer && m.node.digests.Stats().Differs &&
-					strings.Contains(m.log.String(), "digests differ"), "%+v", s)
-			})
-		}
-		writeSome(t, waitMaster(t, others(all, gone)...), 5)
-	})
+	all := trio(t, nil, frequentDigests...)
+	master := waitMaster(t, all...)
+	gone := others(all, master)[0]
+	gone.halt()
+	corruptState(master)
+	writeSome(t, master, 60)
+	for _, m := range others(all, gone) {
+		testkit.Eventually(t, soon, m.cfg.NodeID+" raises an alarm", func() error {
+			s := m.digests()
+			return testkit.Check(s.Verdict == adminapi.VerdictDiffer && m.node.digests.Stats().Differs &&
+				strings.Contains(m.log.String(), "digests differ"), "%+v", s)
+		})
+	}
+	writeSome(t, waitMaster(t, others(all, gone)...), 5)
 }
 
 // A single node verifies its running digest against the actual contents of its store. Setting

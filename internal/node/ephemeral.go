@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
@@ -26,7 +25,8 @@ type Harness struct {
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-var errEphemeral = errors.New(`an ephemeral node has no data directory; remove the "ephemeral" directive`)
+// ErrEphemeral is returned by operations that need a data directory.
+var ErrEphemeral = errors.New(`an ephemeral node has no data directory; remove the "ephemeral" directive`)
 
 // checkNotDurable returns an error if an ephemeral node was given the config file of a durable one.
 // It would serve that node's clients as an empty master, possibly alongside the cluster's real one.
@@ -42,10 +42,9 @@ func checkNotDurable(c *config.Config) error {
 }
 
 // makeEphemeral disables the features that an ephemeral node lacks. h may be nil.
-func (n *Node) makeEphemeral(c *raftnode.Config, table *command.Table, h *Harness) {
-	n.log.Warn("running in ephemeral mode: nothing is persisted, and all data is lost when the node stops")
-	table.RejectDurable()
-	n.stopper.save = func(context.Context) error { return errEphemeral }
+func (b *base) makeEphemeral(c *raftnode.Config, h *Harness) {
+	b.log.Warn("running in ephemeral mode: nothing is persisted, and all data is lost when the node stops")
+	b.table.RejectDurable()
 	// The configured secret is dropped because durable nodes may share it. Without a secret, the
 	// Raft port stays closed.
 	c.Secret, c.Password, c.Advertise = "", "", ""
@@ -54,12 +53,12 @@ func (n *Node) makeEphemeral(c *raftnode.Config, table *command.Table, h *Harnes
 	}
 }
 
-// stateClock returns the clock from which the state machine derives cluster time.
-func (n *Node) stateClock(h *Harness) clock.Clock {
-	if h != nil {
-		return h.Time
+// save takes the snapshot for SHUTDOWN SAVE.
+func (n *Node) save(ctx context.Context) error {
+	if n.settings.Config().Ephemeral {
+		return ErrEphemeral
 	}
-	return n.clock
+	return n.snapshots.Save(ctx)
 }
 
 // Abort is like Close, but a master does not hand over first.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -17,8 +18,8 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/registry"
 )
 
-// defaultNodeID is the ID of a standalone node without a node-id directive.
-const defaultNodeID = "n1"
+// DefaultID is the ID of a standalone node without a node-id directive.
+const DefaultID = "n1"
 
 // maxHostInID is the maximum length of the host name in a generated ID. Longer names are truncated
 // at the front because a StatefulSet's pod names differ only at the end.
@@ -51,7 +52,7 @@ var errRedisClusterFiles = errors.New(`"cluster-enabled" is set, but no peers ar
 // must generate one. It has no side effects.
 func fixedNodeID(c *config.Config) (string, error) {
 	if c.Ephemeral {
-		return cmp.Or(c.NodeID, defaultNodeID), checkNotDurable(c)
+		return cmp.Or(c.NodeID, DefaultID), checkNotDurable(c)
 	}
 	switch id := cmp.Or(c.NodeID, datadir.StoredID(c.Dir)); {
 	case c.NodeID == "" && len(c.Peers) > 0:
@@ -61,7 +62,7 @@ func fixedNodeID(c *config.Config) (string, error) {
 	case c.ClusterEnabled:
 		return "", errRedisClusterFiles
 	}
-	return defaultNodeID, nil
+	return DefaultID, nil
 }
 
 func generateID(host, run string) string {
@@ -96,6 +97,14 @@ func raftAnnounce(c *config.Config) string {
 		return net.JoinHostPort(c.ReplicaAnnounceIP, strconv.Itoa(c.RaftPort))
 	}
 	return ""
+}
+
+// logRedisFiles explains how to import the files that Redis left in the data directory, if any.
+func logRedisFiles(log *slog.Logger, s *config.Settings) {
+	if files := findRedisFiles(s); len(files) > 0 {
+		log.Info("ignoring Redis data files in the data directory; "+
+			"to import their keys, run: "+importCommand(s.Config(), files[0]), "dir", s.Config().Dir, "files", files)
+	}
 }
 
 // findRedisFiles returns the files that Redis left in the data directory, newest first.

@@ -106,7 +106,7 @@ func TestStartingNodeDoesNotLeaveCluster(t *testing.T) {
 	}
 	m.halt()
 	cfg := m.cfg
-	n, err := open(&Config{Directives: &cfg})
+	n, err := open(&Config{Extensions: onDisk, Tune: smallFiles, Directives: &cfg})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 
-	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 )
 
@@ -14,39 +13,39 @@ const forwardKind = "forward1"
 
 // openRelay builds the relay, which forwards commands from this node's data port to the master, and
 // the server for commands that other nodes forward to this one.
-func (n *Node) openRelay(table *command.Table) error {
+func (r *replica) openRelay(later *Node) (*forward.Relay, error) {
 	executor := forward.NewExecutor(forward.ExecutorConfig{
-		FSM: n.fsm, Proposer: n.proposer, Timeouts: &n.scripts.Timeouts, Log: n.log,
-		Confirm: n.raft.Confirm, Role: n.roles.Role, ServingTerm: n.roles.ServingTerm,
-		NoMemory: n.memory.Refusal, Denied: n.deniedInScript,
+		FSM: r.fsm, Proposer: r.proposer, Timeouts: &r.scripts.Timeouts, Log: r.log,
+		Confirm: r.raft.Confirm, Role: r.roles.Role, ServingTerm: r.roles.ServingTerm,
+		NoMemory: r.memory.Refusal, Denied: later.deniedInScript,
 	})
-	n.relay = forward.NewRelay(forward.RelayConfig{
-		Self:        n.settings.Config().NodeID,
-		Submit:      n.proposer.Submit,
-		Expire:      n.proposer.Expire,
-		Confirm:     n.raft.Confirm,
-		Acked:       n.replication.CountAcked,
+	relay := forward.NewRelay(forward.RelayConfig{
+		Self:        r.settings.Config().NodeID,
+		Submit:      r.proposer.Submit,
+		Expire:      r.proposer.Expire,
+		Confirm:     r.raft.Confirm,
+		Acked:       r.replication.CountAcked,
 		Versions:    executor.Versions,
-		Applied:     n.fsm.WaitApplied,
-		Master:      n.masterID,
-		HandingOver: n.roles.HandingOver,
-		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return n.raft.Dial(ctx, id, forwardKind) },
-		DialTimeout: n.masterTimeout(),
-		Timeouts:    &n.scripts.Timeouts,
+		Applied:     r.fsm.WaitApplied,
+		Master:      later.masterID,
+		HandingOver: r.roles.HandingOver,
+		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return r.raft.Dial(ctx, id, forwardKind) },
+		DialTimeout: r.masterTimeout(),
+		Timeouts:    &r.scripts.Timeouts,
 	})
 	server := forward.NewServer(forward.Config{
 		Master:       executor,
-		Table:        table,
-		Databases:    func() int { return n.settings.Config().Databases },
-		RepliedIndex: n.fsm.RepliedIndex,
-		Acked:        n.replication.CountAcked,
-		Conceal:      n.raft.Conceal,
-		HoldAnswers:  n.roles.HoldAnswers,
-		HandOver:     func(to string) error { return n.handovers.Request(to, n.commitTimeout()) },
-		Execute:      n.serveRequest,
-		Disconnected: n.endWaitsOf,
-		Log:          n.log,
-		Timeouts:     &n.scripts.Timeouts,
+		Table:        r.table,
+		Databases:    func() int { return r.settings.Config().Databases },
+		RepliedIndex: r.fsm.RepliedIndex,
+		Acked:        r.replication.CountAcked,
+		Conceal:      r.raft.Conceal,
+		HoldAnswers:  r.roles.HoldAnswers,
+		HandOver:     func(to string) error { return later.handovers.Request(to, r.commitTimeout()) },
+		Execute:      later.serveRequest,
+		Disconnected: later.endWaitsOf,
+		Log:          r.log,
+		Timeouts:     &r.scripts.Timeouts,
 	})
-	return n.raft.Handle(forwardKind, server.Serve)
+	return relay, r.raft.Handle(forwardKind, server.Serve)
 }

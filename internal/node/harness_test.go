@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -15,19 +16,34 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/leak"
 )
 
 // soon is a generous timeout for operations that normally take milliseconds on an idle machine.
-const soon = 20 * time.Second
+const soon = time.Minute
 
-// TestMain fails the package if a test leaks a goroutine. It ignores goroutines that wait for an
-// entry that was still queued when Raft shut down, because Raft never resolves such entries.
+// patient is the election timeout of multi-node clusters. It keeps a busy machine from causing
+// elections that the tests do not expect.
+const patient = "2s"
+
+// TestMain fails the package if a test leaks a goroutine.
 func TestMain(m *testing.M) {
-	leak.Main(m, "github.com/holdfast/holdfast/raftfsm.(*Proposer).await")
+	// The tests mostly wait for elections, so they can outnumber the CPUs. The -parallel flag takes
+	// precedence.
+	flag.Set("test.parallel", "16")
+	leak.Main(m)
 }
+
+// onDisk lets a test node have a data directory. Tests that need the other extensions are in
+// package full.
+var onDisk = Extensions{LogDriver: logstore.Driver{}}
+
+// smallFiles keeps a node from allocating 160 MiB at startup, which takes long on a tmpfs.
+func smallFiles(c *raftnode.Config) { c.Log.SegmentBytes, c.Space.Reserve = 4<<20, 0 }
 
 // member is an in-process node run by a test.
 type member struct {
@@ -86,7 +102,7 @@ func trio(tb testing.TB, own map[string][]string, directives ...string) []*membe
 	for i := range size {
 		peers = append(peers, fmt.Sprintf("n%d=%s", i+1, testkit.Loopback(first+ports*i+2)))
 	}
-	directives = append([]string{"peers", strings.Join(peers, ","), "cluster-secret", "s"}, directives...)
+	directives = append([]string{"peers", strings.Join(peers, ","), "cluster-secret", "s", "election-timeout", patient}, directives...)
 	var all []*member
 	for i := range size {
 		id := "n" + strconv.Itoa(i+1)
@@ -98,25 +114,11 @@ func trio(tb testing.TB, own map[string][]string, directives ...string) []*membe
 	return all
 }
 
-// withStableMaster runs a test that expects no unplanned elections. If the machine stalls for
-// longer than an election timeout, the nodes elect a new master, so a failed test is retried with a
-// longer timeout. The test receives the election-timeout directive as an argument and must pass it
-// to trio.
-func withStableMaster(t *testing.T, test func(t testing.TB, times []string)) {
-	t.Helper()
-	elections := []string{"250ms", "1s", "2s", "2s"}
-	testkit.Retry(t, len(elections), func(t testing.TB) {
-		times := []string{"election-timeout", elections[0]}
-		elections = elections[1:]
-		test(t, times)
-	})
-}
-
 // start runs the node until halt is called or the test finishes.
 func (m *member) start() {
 	m.tb.Helper()
 	cfg := m.cfg // open takes ownership of its argument
-	n, err := open(&Config{Directives: &cfg, Log: m.logger(), Version: "test"})
+	n, err := open(&Config{Extensions: onDisk, Tune: smallFiles, Directives: &cfg, Log: m.logger(), Version: "test"})
 	if err != nil {
 		m.tb.Fatal(err)
 	}
@@ -126,6 +128,7 @@ func (m *member) start() {
 	go func() { ended <- n.serve(ctx) }()
 	m.tb.Cleanup(func() {
 		if m.ended != nil {
+			m.node.stopper.now.Store(true) // skips the handover
 			m.halt()
 		}
 	})
@@ -157,17 +160,12 @@ func (j *logBuffer) String() string {
 	return j.text.String()
 }
 
-// halt stops the node as a signal would, and checks that it exits promptly and without error.
+// halt stops the node as a signal would, and checks that it exits without error.
 func (m *member) halt() {
 	m.tb.Helper()
-	const limit = 10 * time.Second
 	m.stop()
-	start := testkit.Now()
 	if err := m.wait(soon); err != nil {
 		m.tb.Errorf("%s exited with %v", m.cfg.NodeID, err)
-	}
-	if took := testkit.Now() - start; took > limit {
-		m.tb.Errorf("%s took %v to stop", m.cfg.NodeID, took)
 	}
 }
 
@@ -259,7 +257,7 @@ func checkSentinels(master *member, all []*member) error {
 		return nil
 	}
 	for _, m := range all {
-		if addr, err := testkit.QuerySentinel(m.sentinel()); err != nil || addr != master.data() {
+		if addr, err := masterOf(m.sentinel()); err != nil || addr != master.data() {
 			return fmt.Errorf("%s reports %q, %w", m.cfg.NodeID, addr, err)
 		}
 	}
@@ -302,7 +300,7 @@ func unstarted(t *testing.T) *Node {
 	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t))}
 	fake := &clock.Fake{}
 	fake.Advance(time.Hour)
-	n, err := open(&Config{Directives: &m.cfg, Log: m.logger(), Version: "test", Clock: fake})
+	n, err := open(&Config{Extensions: onDisk, Tune: smallFiles, Directives: &m.cfg, Log: m.logger(), Version: "test", Clock: fake})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,28 +2,17 @@ package node
 
 import (
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
-	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/store"
 )
 
-func (n *Node) newImporter(table *command.Table) *importer.Importer {
-	return importer.New(importer.Config{
-		Store: n.state, Table: table, Settings: n.settings, Memory: n.memory,
-		Cluster: importerHost{n}, Log: importerHost{n}, Server: n.importSource,
-		Streams: func() []psyncserver.Status { return n.upstream.Status() },
-		System:  n.members.System, Clock: n.clock, Logger: n.log,
-	})
-}
-
 // importSource returns the connection settings for the source server at addr. Like a Redis replica,
 // each node takes the credentials from its own configuration, so the password is never stored in
 // the Raft log.
-func (n *Node) importSource(addr string) *psyncclient.Server {
-	c := n.settings.Config()
+func (b *base) importSource(addr string) *psyncclient.Server {
+	c := b.settings.Config()
 	return &psyncclient.Server{
-		Addr: addr, User: c.MasterUser, Password: c.NodePassword(), Dial: n.certs.Dialer(c),
+		Addr: addr, User: c.MasterUser, Password: c.NodePassword(), Dial: b.certs.Dialer(c),
 	}
 }
 

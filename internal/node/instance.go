@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/migrate/importer"
-	"github.com/holdfast/holdfast/internal/ops/adminhttp"
 	"github.com/holdfast/holdfast/internal/sys/buildinfo"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
@@ -42,10 +41,12 @@ type Config struct {
 	Supervisor string
 	// Clock replaces the system clock in tests.
 	Clock clock.Clock
-	// TuneLog, if not nil, adjusts the Raft log's settings. The simulator lowers its thresholds.
-	TuneLog func(*raftnode.LogConfig)
+	// Tune, if not nil, adjusts the Raft node's settings. Tests lower its thresholds.
+	Tune func(*raftnode.Config)
 	// Harness is nil unless package holdfasttest runs the node, which must then be ephemeral.
 	Harness *Harness
+	// Extensions is set by package full.
+	Extensions Extensions
 }
 
 // directives returns a validated copy of the settings.
@@ -167,8 +168,8 @@ func (i *Instance) Dial(ctx context.Context) (net.Conn, error) {
 	return i.node.sockets.inProcess.Dial(ctx)
 }
 
-// Handler returns the HTTP handler of the metrics port.
-func (i *Instance) Handler() http.Handler { return adminhttp.Handler(i.node.httpConfig()) }
+// Handler returns the HTTP handler of the metrics port. It requires Extensions.HTTP.
+func (i *Instance) Handler() http.Handler { return i.node.http.Handler() }
 
 // Importer returns the node's importer. It exists for the importer package's tests.
 func (i *Instance) Importer() *importer.Importer { return i.node.importer }

@@ -33,6 +33,7 @@ func localConfig(t *testing.T, directives ...string) *config.Config {
 // openReady returns a ready node that is closed when the test finishes.
 func openReady(t *testing.T, cfg Config) *Instance {
 	t.Helper()
+	cfg.Extensions, cfg.Tune = onDisk, smallFiles
 	i, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +64,7 @@ func listenTCP(t testing.TB, addr string) net.Listener {
 func TestWaitReadyReportsReason(t *testing.T) {
 	t.Parallel()
 	cfg := localConfig(t, "node-id", "a", "peers", "a=127.0.0.1:1,b=127.0.0.1:2,c=127.0.0.1:3", "cluster-secret", "s")
-	i, err := Open(Config{Directives: cfg, Data: Disabled(), Sentinel: Disabled(), Metrics: Disabled(), Raft: []net.Listener{listenTCP(t, "127.0.0.1:0")}})
+	i, err := Open(Config{Extensions: onDisk, Tune: smallFiles, Directives: cfg, Data: Disabled(), Sentinel: Disabled(), Metrics: Disabled(), Raft: []net.Listener{listenTCP(t, "127.0.0.1:0")}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +94,7 @@ func TestStuckNodeIsNotAlive(t *testing.T) {
 // Run opens a node and closes it when ctx is canceled or the node stops. It returns an error if the
 // node failed to start or stopped unexpectedly.
 func Run(ctx context.Context, cfg *config.Config, log *slog.Logger, version string) error {
-	i, err := Open(Config{Directives: cfg, Log: log, Version: version})
+	i, err := Open(Config{Extensions: onDisk, Tune: smallFiles, Directives: cfg, Log: log, Version: version})
 	if err != nil {
 		return err
 	}
@@ -104,16 +105,8 @@ func Run(ctx context.Context, cfg *config.Config, log *slog.Logger, version stri
 	return i.Close()
 }
 
-func TestSingleNodeHasQuorumAndIsAlive(t *testing.T) {
-	t.Parallel()
-	i := openReady(t, Config{Directives: localConfig(t), Data: Disabled(), Sentinel: Disabled(), Metrics: Disabled()})
-	if err := i.Alive(soon); err != nil || !i.HasQuorum() {
-		t.Errorf("Alive() = %v, HasQuorum() = %t", err, i.HasQuorum())
-	}
-}
-
 func TestOpenValidatesDirectives(t *testing.T) {
-	if _, err := Open(Config{Directives: &config.Config{}}); err == nil || !strings.Contains(err.Error(), "election-timeout: ") {
+	if _, err := Open(Config{Extensions: onDisk, Tune: smallFiles, Directives: &config.Config{}}); err == nil || !strings.Contains(err.Error(), "election-timeout: ") {
 		t.Errorf("Open() = %v, want an error about election-timeout", err)
 	}
 }

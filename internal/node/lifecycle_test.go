@@ -235,10 +235,8 @@ func TestSettingOutlivesItsClient(t *testing.T) {
 	})
 	addr := c.Addr()
 	_ = c.Close()
-	testkit.Within(t, soon/2, "the connection closes", func() {
-		testkit.Eventually(t, soon, "CONFIG SET stops waiting", func() error {
-			return testkit.Check(!strings.Contains(list(), addr), "%s", list())
-		})
+	testkit.Eventually(t, m.cfg.CommitTimeout()*3/4, "CONFIG SET stops waiting", func() error {
+		return testkit.Check(!strings.Contains(list(), addr), "%s", list())
 	})
 	free()
 	testkit.Eventually(t, soon, "the setting takes effect", func() error {
@@ -270,12 +268,15 @@ func TestSeveralAddresses(t *testing.T) {
 	}
 }
 
-// A node runs even without any client ports.
+// A node runs even without any client ports. On its own, it has a quorum.
 func TestNodeWithoutPorts(t *testing.T) {
 	t.Parallel()
 	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t), "port", "0", "sentinel-port", "0", "metrics-port", "0")}
 	m.start()
 	testkit.Eventually(t, soon, "the node is master", func() error { return m.node.status.VerifyMaster(t.Context()) })
+	if i := (&Instance{node: m.node}); i.Alive(soon) != nil || !i.HasQuorum() {
+		t.Errorf("Alive() = %v, HasQuorum() = %t", i.Alive(soon), i.HasQuorum())
+	}
 	m.halt()
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/ha/registry"
-	"github.com/holdfast/holdfast/internal/ops/adminhttp"
 	"github.com/holdfast/holdfast/internal/ops/limits"
 )
 
@@ -94,16 +93,15 @@ func (s *sockets) ports(c *config.Config, cfg *Config) []clientPort {
 }
 
 // listen opens all client listeners and records the bound ports in the settings.
-func (n *Node) listen(cfg *Config) error {
-	c := n.settings.Config()
-	s := &n.sockets
+func (s *sockets) listen(b *base, cfg *Config) error {
+	c := b.settings.Config()
 	for _, p := range s.ports(c, cfg) {
 		var err error
 		*p.open, err = p.end.listen(p.addrs, p.port)
 		if p.open == &s.metrics && p.port == config.Default().MetricsPort && errors.Is(err, syscall.EADDRINUSE) {
 			// Hosts that used to run Redis often have an exporter on this port, and their config
 			// files do not set metrics-port.
-			n.log.Warn("metrics are disabled because the default metrics port is in use; set metrics-port to another port", "err", err)
+			b.log.Warn("metrics are disabled because the default metrics port is in use; set metrics-port to another port", "err", err)
 			continue
 		}
 		if errors.Is(err, syscall.EADDRINUSE) {
@@ -116,11 +114,11 @@ func (n *Node) listen(cfg *Config) error {
 	handshakes := listen.NewHandshakes(limits.MaxHandshakes())
 	for _, list := range [][]net.Listener{s.dataTLS, s.clusterTLS} {
 		for i, l := range list {
-			list[i] = listen.NewTLS(l, n.certs.Data.Clients, handshakes, n.log)
+			list[i] = listen.NewTLS(l, b.certs.Data.Clients, handshakes, b.log)
 		}
 	}
 	for i, l := range s.sentinelTLS {
-		s.sentinelTLS[i] = listen.NewTLS(quorumListener{l, n.roles.HasQuorum, n.advertiser.CheckClient, nil}, n.certs.Sentinel.Clients, handshakes, n.log)
+		s.sentinelTLS[i] = listen.NewTLS(quorumListener{l, b.roles.HasQuorum, b.advertiser.CheckClient, nil}, b.certs.Sentinel.Clients, handshakes, b.log)
 	}
 	if c.UnixSocket != "" {
 		var err error
@@ -130,7 +128,7 @@ func (n *Node) listen(cfg *Config) error {
 		}
 	}
 	s.inProcess, s.outage = listen.NewInProcess(), listen.NewInProcess()
-	n.settings.Adopt(func(c *config.Config) {
+	b.settings.Adopt(func(c *config.Config) {
 		c.Port, c.SentinelPort, c.MetricsPort = listen.PortOf(s.data), listen.PortOf(s.sentinel), listen.PortOf(s.metrics)
 		if c.ReplicaAnnounceIP != "" {
 			return // replica-announce-ip applies to both the data and the Sentinel port
@@ -207,27 +205,10 @@ func (n *Node) servedListeners() []listener {
 	}
 	add("sentinel port without quorum", n.outage.Serve, n.sockets.outage)
 	add("sentinel-tls-port", n.sentinel.Serve, n.sockets.sentinelTLS...)
-	add("metrics port", adminhttp.New(n.httpConfig()).Run, n.sockets.metrics...)
+	if n.http != nil {
+		add("metrics port", n.http.Run, n.sockets.metrics...)
+	}
 	return list
-}
-
-func (n *Node) httpConfig() adminhttp.Config {
-	return adminhttp.Config{
-		History: n.status.History,
-		Metrics: n.status.Registry(), Status: n.status.Page, TLS: n.metricsTLS(), Ready: n.status.Readable, Leader: n.status.VerifyMaster, Log: n.log,
-		Password: func() string { return n.settings.Config().MetricsRequirePass },
-	}
-}
-
-// metricsTLS returns the TLS settings of the metrics port, or nil if it serves plain HTTP.
-func (n *Node) metricsTLS() *adminhttp.TLS {
-	if !n.settings.Config().MetricsTLS {
-		return nil
-	}
-	return &adminhttp.TLS{
-		Config:  n.certs.Data.Monitors,
-		Private: func() bool { return n.settings.Config().MetricsNeedCertificate() },
-	}
 }
 
 // quorumListener closes new connections immediately while this node has no quorum, so that Sentinel

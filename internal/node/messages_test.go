@@ -43,8 +43,9 @@ func nextMessages(tb testing.TB, c *testkit.Client, n int) (payloads []string) {
 func TestMessagesReachAllNodesInOneOrder(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"redis", "forward"} {
-		withStableMaster(t, func(t testing.TB, times []string) {
-			all := trio(t, nil, append(times, "replica-mode", mode)...)
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			all := trio(t, nil, "replica-mode", mode)
 			const each = 200
 			var subs []*testkit.Client
 			for i, m := range all {
@@ -99,47 +100,45 @@ func TestWithoutAMasterNothingIsPublished(t *testing.T) {
 // SET changes it permanently. Every node publishes each event.
 func TestKeyspaceEventsAreClusterWide(t *testing.T) {
 	t.Parallel()
-	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, append(times, "notify-keyspace-events", "gE$")...)
-		master := waitMaster(t, all...)
-		shows := func(want string) {
-			t.Helper()
-			for _, m := range all {
-				testkit.Eventually(t, soon, "the setting of "+m.cfg.NodeID, func() error {
-					r, err := m.do("CONFIG", "GET", "notify-keyspace-events")
-					if err != nil || len(r.Elems) != 2 || string(r.Elems[1].Text) != want {
-						return fmt.Errorf("got %v, %w, want %s", r, err, want)
-					}
-					return nil
-				})
-			}
-		}
-		shows("g$E")
-		c := master.dial()
-		var subs []*testkit.Client
+	all := trio(t, nil, "notify-keyspace-events", "gE$")
+	master := waitMaster(t, all...)
+	shows := func(want string) {
+		t.Helper()
 		for _, m := range all {
-			subs = append(subs, m.listen("PSUBSCRIBE", "__key*__:*"))
-		}
-		c.MustDo(t, "SET", "k", "v", "EX", "100")
-		c.MustDo(t, "CONFIG", "SET", "notify-keyspace-events", "Kx")
-		c.MustDo(t, "SET", "k", "v", "PX", "1")
-		shows("xK")
-		for _, sub := range subs {
-			for _, want := range []string{
-				"pmessage __key*__:* __keyevent@0__:set k", "pmessage __key*__:* __keyevent@0__:expire k", "pmessage __key*__:* __keyspace@0__:k expired",
-			} {
-				if r, err := sub.ReadWithin(soon); err != nil || strings.Join(r.Strings(), " ") != want {
-					t.Errorf("got %v, %v, want %s", r, err, want)
+			testkit.Eventually(t, soon, "the setting of "+m.cfg.NodeID, func() error {
+				r, err := m.do("CONFIG", "GET", "notify-keyspace-events")
+				if err != nil || len(r.Elems) != 2 || string(r.Elems[1].Text) != want {
+					return fmt.Errorf("got %v, %w, want %s", r, err, want)
 				}
+				return nil
+			})
+		}
+	}
+	shows("g$E")
+	c := master.dial()
+	var subs []*testkit.Client
+	for _, m := range all {
+		subs = append(subs, m.listen("PSUBSCRIBE", "__key*__:*"))
+	}
+	c.MustDo(t, "SET", "k", "v", "EX", "100")
+	c.MustDo(t, "CONFIG", "SET", "notify-keyspace-events", "Kx")
+	c.MustDo(t, "SET", "k", "v", "PX", "1")
+	shows("xK")
+	for _, sub := range subs {
+		for _, want := range []string{
+			"pmessage __key*__:* __keyevent@0__:set k", "pmessage __key*__:* __keyevent@0__:expire k", "pmessage __key*__:* __keyspace@0__:k expired",
+		} {
+			if r, err := sub.ReadWithin(soon); err != nil || strings.Join(r.Strings(), " ") != want {
+				t.Errorf("got %v, %v, want %s", r, err, want)
 			}
 		}
-		for _, m := range all {
-			m.halt()
-			m.start()
-		}
-		waitHealthy(t, all)
-		shows("xK")
-	})
+	}
+	for _, m := range all {
+		m.halt()
+		m.start()
+	}
+	waitHealthy(t, all)
+	shows("xK")
 }
 
 // The "n" flag publishes events for new keys. The "m" flag publishes key misses on the node that
@@ -168,30 +167,28 @@ func TestNewAndMissingKeysArePublished(t *testing.T) {
 // A read-only replica also forwards PUBLISH inside pipelines and transactions.
 func TestReplicasForwardPublishInPipelines(t *testing.T) {
 	t.Parallel()
-	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, times...)
-		master := waitMaster(t, all...)
-		master.dial().MustDo(t, "SET", "k", "v")
-		replica := others(all, master)[0]
-		sub, c := replica.listen("SUBSCRIBE", "c"), replica.dial()
-		var commands [][]string
-		for _, args := range []string{"GET k", "PUBLISH c 1", "SET k w", "PUBLISH c 2", "MULTI", "GET k", "PUBLISH c 3", "EXEC", "GET k"} {
-			commands = append(commands, strings.Fields(args))
-		}
-		replies, err := c.Pipeline(commands...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var got []string
-		for _, r := range replies {
-			got = append(got, script.Render(r))
-		}
-		want := []string{`"v"`, ":1", "-READONLY You can't write against a read only replica.", ":1", "+OK", "+QUEUED", "+QUEUED", `["v" :1]`, `"v"`}
-		if !slices.Equal(got, want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
-		if payloads := nextMessages(t, sub, 3); !slices.Equal(payloads, []string{"1", "2", "3"}) {
-			t.Errorf("the subscriber got %q", payloads)
-		}
-	})
+	all := trio(t, nil)
+	master := waitMaster(t, all...)
+	master.dial().MustDo(t, "SET", "k", "v")
+	replica := others(all, master)[0]
+	sub, c := replica.listen("SUBSCRIBE", "c"), replica.dial()
+	var commands [][]string
+	for _, args := range []string{"GET k", "PUBLISH c 1", "SET k w", "PUBLISH c 2", "MULTI", "GET k", "PUBLISH c 3", "EXEC", "GET k"} {
+		commands = append(commands, strings.Fields(args))
+	}
+	replies, err := c.Pipeline(commands...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, r := range replies {
+		got = append(got, script.Render(r))
+	}
+	want := []string{`"v"`, ":1", "-READONLY You can't write against a read only replica.", ":1", "+OK", "+QUEUED", "+QUEUED", `["v" :1]`, `"v"`}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if payloads := nextMessages(t, sub, 3); !slices.Equal(payloads, []string{"1", "2", "3"}) {
+		t.Errorf("the subscriber got %q", payloads)
+	}
 }

@@ -98,6 +98,7 @@ func TestStartFailsWithAReason(t *testing.T) {
 
 // A node starts even if a Redis exporter occupies the default metrics port.
 func TestOccupiedDefaultMetricsPortIsTolerated(t *testing.T) {
+	t.Parallel()
 	port := config.Default().MetricsPort
 	// If Listen fails, the port is already occupied, which works just as well.
 	if l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", testkit.Loopback(port)); err == nil {

@@ -1,9 +1,6 @@
 package node
 
 import (
-	"net/http"
-	"net/http/httptest"
-	"strings"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/testkit"
@@ -45,26 +42,5 @@ func TestPortsHaveTheirOwnPasswords(t *testing.T) {
 			t.Errorf("%s: HELLO returned %v", port.addr, r)
 		}
 		fresh.MustDo(t, port.query...)
-	}
-}
-
-// P7: Handler enforces metrics-requirepass as soon as it is set, and neither CONFIG GET nor SLOWLOG
-// reveals the password.
-func TestHandlerRequiresMetricsPassword(t *testing.T) {
-	t.Parallel()
-	i := openReady(t, Config{Directives: localConfig(t, "slowlog-log-slower-than", "0", "shown-arguments", "all"), Data: AnyPort()})
-	handler, c := i.Handler(), testkit.MustDial(t, i.DataAddr().String())
-	c.MustDo(t, "CONFIG", "SET", "metrics-requirepass", "hunter2")
-	for password, want := range map[string]int{"hunter2": http.StatusOK, "": http.StatusUnauthorized} {
-		r, w := httptest.NewRequest(http.MethodGet, "/metrics", http.NoBody), httptest.NewRecorder()
-		r.SetBasicAuth("any", password)
-		if handler.ServeHTTP(w, r); w.Code != want {
-			t.Errorf("password %q: status %d, want %d", password, w.Code, want)
-		}
-	}
-	for _, command := range []string{"SLOWLOG GET", "CONFIG GET metrics-*"} {
-		if r := c.MustDo(t, strings.Fields(command)...).String(); strings.Contains(r, "hunter2") || !strings.Contains(r, "metrics-requirepass") {
-			t.Errorf("%s returned %s", command, r)
-		}
 	}
 }

@@ -2,13 +2,11 @@ package node
 
 import (
 	"errors"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -77,42 +75,4 @@ func TestClusterOverridesConfiguredPolicies(t *testing.T) {
 	}
 	expect(string(text), " MAXAGE 9\n"+added, line("unsaved", "c:"))
 	m.halt()
-}
-
-// Replicas also add their configured session policies, and all nodes report the same counts. A
-// policy that finds no owners causes a warning, but the cluster stays healthy.
-func TestNodesAddAndReportTheirPolicies(t *testing.T) {
-	t.Parallel()
-	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, map[string][]string{
-			"n1": {"session-policy", policyArgs("web", "s:")},
-			"n2": {"session-policy", policyArgs("wrong", "w:")},
-			"n3": {"session-policy", "opaque PREFIX o: IDLENGTH 1 TOMBSTONE 60"},
-		}, times...)
-		c := waitMaster(t, all...).dial()
-		testkit.Eventually(t, soon, "the policies are added", func() error {
-			return checkContains(string(c.MustDo(t, "INFO").Text), "session_policies:opaque,web,wrong\r")
-		})
-		const ann, bob = `{"user":"ann"}`, `{"user":"bob"}`
-		c.MustDo(t, "MSET", "s:1", ann, "s:2", ann, "s:3", bob, "s:4", bob, "s:5", bob, "s:6", "?", "s:7", "?", "w:1", "{}", "o:1", "?")
-		c.MustDo(t, "SESSION", "REVOKE", "web", "bob")
-		c.MustDo(t, "SET", "s:3", bob)
-		for _, m := range all {
-			testkit.Eventually(t, soon, "the counts are reported", func() error {
-				page, s := m.scrape(), m.node.status.Cluster(t.Context())
-				ready, _ := m.httpGet("/readyz")
-				return errors.Join(
-					checkMetrics(page, map[string]float64{
-						"holdfast_session_keys": 4, "holdfast_session_active": 2, "holdfast_session_owners": 1,
-						"holdfast_session_tombstones": 3, "holdfast_session_indexing": 0,
-						"holdfast_session_writes_blocked_total": 1, "holdfast_session_unreadable_values_total": 2,
-					}, "web"),
-					checkMetrics(page, map[string]float64{"holdfast_session_ended_total": 3}, "revoked", "web"),
-					checkContains(strings.Join(strings.Fields(s.Text()), " "), "web ready 4 2 1 3 1 2", `"wrong", but none has an owner`),
-					testkit.Check(len(s.Overview().Warnings) == 1 && s.Verdict.Level == status.Healthy && ready == http.StatusOK,
-						"/readyz returned %d; status: %s", ready, s.Text()),
-				)
-			})
-		}
-	})
 }

@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -60,44 +59,32 @@ func replyText(tb testing.TB, c *testkit.Client, lines ...string) string {
 // P1: A cluster whose keys are incomplete or stale serves them by no route.
 func TestUnreadableClusterServesNoKeys(t *testing.T) {
 	t.Parallel()
-	withStableMaster(t, func(t testing.TB, times []string) {
-		forward := []string{"replica-mode", "forward"}
-		all := trio(t, map[string][]string{"n1": forward, "n2": forward}, times...)
-		waitMaster(t, all...).dial().MustDo(t, "SET", "k", "secret")
-		for _, c := range []struct {
-			phase primacy.Phase
-			want  string
-		}{{primacy.Fenced, "MASTERDOWN"}, {primacy.Syncing, "LOADING"}, {primacy.Following, "secret"}} {
-			setPhase(t, all, c.phase)
-			for _, m := range all {
-				conn := m.dial()
-				for _, pipeline := range [][]string{
-					{"GET k"},
-					{"PUBLISH c m", "GET k"},
-					{"MULTI", "GET k", "EXEC"},
-					{"MULTI", "PUBLISH c m", "GET k", "EXEC"},
-					{"EVAL return(redis.call('GET','k')) 0"},
-					{"EVAL_RO return(redis.call('GET','k')) 0"},
-					{"CLIENT TRACKING ON", "GET k"},
-				} {
-					if got := replyText(t, conn, pipeline...); !strings.Contains(got, c.want) {
-						t.Errorf("%v, %s: %q = %s, want %s", c.phase, m.cfg.NodeID, pipeline, got, c.want)
-					}
+	forward := []string{"replica-mode", "forward"}
+	all := trio(t, map[string][]string{"n1": forward, "n2": forward})
+	waitMaster(t, all...).dial().MustDo(t, "SET", "k", "secret")
+	for _, c := range []struct {
+		phase primacy.Phase
+		want  string
+	}{{primacy.Fenced, "MASTERDOWN"}, {primacy.Syncing, "LOADING"}, {primacy.Following, "secret"}} {
+		setPhase(t, all, c.phase)
+		for _, m := range all {
+			conn := m.dial()
+			for _, pipeline := range [][]string{
+				{"GET k"},
+				{"PUBLISH c m", "GET k"},
+				{"MULTI", "GET k", "EXEC"},
+				{"MULTI", "PUBLISH c m", "GET k", "EXEC"},
+				{"EVAL return(redis.call('GET','k')) 0"},
+				{"EVAL_RO return(redis.call('GET','k')) 0"},
+				{"CLIENT TRACKING ON", "GET k"},
+			} {
+				if got := replyText(t, conn, pipeline...); !strings.Contains(got, c.want) {
+					t.Errorf("%v, %s: %q = %s, want %s", c.phase, m.cfg.NodeID, pipeline, got, c.want)
 				}
-				conn.MustDo(t, "FUNCTION", "LIST")
 			}
+			conn.MustDo(t, "FUNCTION", "LIST")
 		}
-	})
-}
-
-func httpStatus(tb testing.TB, m *member, path string) int {
-	tb.Helper()
-	r, err := http.Get("http://" + testkit.Loopback(m.cfg.MetricsPort) + path)
-	if err != nil {
-		tb.Fatal(err)
 	}
-	defer r.Body.Close()
-	return r.StatusCode
 }
 
 // checkNoMaster fails the test if m, a node of a cluster that rejects writes, advertises a master.
@@ -135,43 +122,41 @@ func checkNoMaster(tb testing.TB, m, master *member) {
 // P3: A cluster that rejects writes advertises no master, and announces one when it takes over.
 func TestOnlyWritableClusterAdvertisesMaster(t *testing.T) {
 	t.Parallel()
-	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, times...)
-		master := waitMaster(t, all...)
-		var subscribers []*testkit.Client
+	all := trio(t, nil)
+	master := waitMaster(t, all...)
+	var subscribers []*testkit.Client
+	for _, m := range all {
+		subscribers = append(subscribers, testkit.MustDial(t, m.sentinel()))
+		subscribers[len(subscribers)-1].MustDo(t, "SUBSCRIBE", "+switch-master")
+	}
+	for _, phase := range []primacy.Phase{primacy.Fenced, primacy.Following} {
+		setPhase(t, all, phase)
 		for _, m := range all {
-			subscribers = append(subscribers, testkit.MustDial(t, m.sentinel()))
-			subscribers[len(subscribers)-1].MustDo(t, "SUBSCRIBE", "+switch-master")
-		}
-		for _, phase := range []primacy.Phase{primacy.Fenced, primacy.Following} {
-			setPhase(t, all, phase)
-			for _, m := range all {
-				checkNoMaster(t, m, master)
-				ready := map[bool]int{false: 503, true: 200}[phase == primacy.Following]
-				for path, want := range map[string]int{"/healthz": 200, "/readyz": ready, "/leader": 503} {
-					if got := httpStatus(t, m, path); got != want {
-						t.Errorf("%v, %s: %s = %d, want %d", phase, m.cfg.NodeID, path, got, want)
-					}
-				}
-				if err := m.node.status.Ready(t.Context()); err != nil {
-					t.Errorf("%v, %s: a supervisor would keep waiting for startup: %v", phase, m.cfg.NodeID, err)
-				}
-				if got := m.node.status.Cluster(t.Context()).Verdict; got.Level == status.Healthy {
-					t.Errorf("%v, %s: status is %+v", phase, m.cfg.NodeID, got)
-				}
+			checkNoMaster(t, m, master)
+			if err := m.node.status.Readable(t.Context()); (err == nil) != (phase == primacy.Following) {
+				t.Errorf("%v, %s: Readable() = %v", phase, m.cfg.NodeID, err)
+			}
+			if m.node.status.VerifyMaster(t.Context()) == nil {
+				t.Errorf("%v: %s is confirmed as master", phase, m.cfg.NodeID)
+			}
+			if err := m.node.status.Ready(t.Context()); err != nil {
+				t.Errorf("%v, %s: a supervisor would keep waiting for startup: %v", phase, m.cfg.NodeID, err)
+			}
+			if got := m.node.status.Cluster(t.Context()).Verdict; got.Level == status.Healthy {
+				t.Errorf("%v, %s: status is %+v", phase, m.cfg.NodeID, got)
 			}
 		}
-		setPhase(t, all, primacy.Primary)
-		want := fmt.Sprintf("%s 127.0.0.1 1 127.0.0.1 %d", testkit.MasterName, master.cfg.Port)
-		for _, s := range subscribers {
-			if got, err := s.Read(); err != nil || !strings.Contains(got.String(), want) {
-				t.Errorf("got %v, %v; want the event %q", got, err, want)
-			}
+	}
+	setPhase(t, all, primacy.Primary)
+	want := fmt.Sprintf("%s 127.0.0.1 1 127.0.0.1 %d", testkit.MasterName, master.cfg.Port)
+	for _, s := range subscribers {
+		if got, err := s.Read(); err != nil || !strings.Contains(got.String(), want) {
+			t.Errorf("got %v, %v; want the event %q", got, err, want)
 		}
-		if got := httpStatus(t, master, "/leader"); got != 200 {
-			t.Errorf("/leader = %d after the promotion", got)
-		}
-	})
+	}
+	if err := master.node.status.VerifyMaster(t.Context()); err != nil {
+		t.Errorf("after the promotion: %v", err)
+	}
 }
 
 // Applications are disconnected whenever they lose the right to write or to read. Replicas, the

@@ -4,16 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/store"
 )
-
-func (n *Node) openScripts(table *command.Table) error {
-	n.table, n.restored = table, make(chan struct{}, 1)
-	table.MonitorScripts(n.scripts)
-	return n.memory.CheckScripts(n.settings.Config())
-}
 
 func (n *Node) followScriptLimits(old, now *config.Config) {
 	if old.ScriptTimeLimit == now.ScriptTimeLimit && old.ScriptMemoryLimit == now.ScriptMemoryLimit {

@@ -1,28 +1,23 @@
 package node
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
-	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
 )
 
-// The liveness check and the metrics do not wait for a script that holds the store's lock.
+// The liveness check and the status do not wait for a script that holds the store's lock.
 func TestWatchdogDoesNotWaitForAScript(t *testing.T) {
 	n := unstarted(t)
 	n.controller.Refresh(raftnode.View{})
 	n.state.Update(1, 0, func(*store.Tx) {
 		started := n.scripts.ScriptStarted()
 		defer n.scripts.ScriptEnded(command.ScriptRun{Started: started})
-		testkit.Within(t, soon, "the checks", func() {
-			_, err := n.status.Registry().Gather()
-			if err = errors.Join(err, n.status.Alive(soon)); err != nil {
-				t.Error(err)
-			}
-			n.status.JSON(t.Context())
-		})
+		if err := n.status.Alive(soon); err != nil {
+			t.Error(err)
+		}
+		n.status.JSON(t.Context())
 	})
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
 	"github.com/holdfast/holdfast/internal/frontend/infoapi"
 	"github.com/holdfast/holdfast/internal/ha/discovery"
+	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -20,14 +22,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// logTable returns the command table for offline log readers.
-func logTable() (*command.Table, error) {
-	table, err := dataTable(nil, &adminapi.Config{})
-	if err != nil {
-		return nil, fmt.Errorf("command table: %w", err)
-	}
-	return table, nil
-}
+// LogTable returns the command table for offline log readers.
+func LogTable() (*command.Table, error) { return dataTable(nil, &adminapi.Config{}) }
 
 func dataTable(src clusterapi.Source, admin *adminapi.Config) (*command.Table, error) {
 	var table *command.Table
@@ -45,7 +41,10 @@ func dataTable(src clusterapi.Source, admin *adminapi.Config) (*command.Table, e
 		adminapi.Commands(admin),
 		clusterapi.Commands(src),
 	)
-	return table, err
+	if err != nil {
+		return nil, fmt.Errorf("command table: %w", err)
+	}
+	return table, nil
 }
 
 func sentinelTable(src sentinelapi.Source, settings sentinelapi.Settings) (*command.Table, error) {
@@ -58,45 +57,52 @@ func sentinelTable(src sentinelapi.Source, settings sentinelapi.Settings) (*comm
 	return table, err
 }
 
-// openServers builds the data and Sentinel servers without starting them.
-func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
-	sentinel, err := sentinelTable(n.discovery, n.options)
-	if err != nil {
-		return fmt.Errorf("build the Sentinel command table: %w", err)
+// servers adds the data and Sentinel servers to services.
+type servers struct {
+	*services
+
+	data     *respserver.Server
+	sentinel *respserver.Server
+	outage   *respserver.Server // serves the Sentinel port while there is no quorum
+}
+
+func newServers(s *services, later *Node) (*servers, error) {
+	table, err := sentinelTable(s.discovery, s.options)
+	outageTable, outageErr := discovery.OutageTable(s.discovery, s.options)
+	if err := errors.Join(err, outageErr); err != nil {
+		return nil, fmt.Errorf("build the Sentinel command tables: %w", err)
 	}
-	if names := scriptableRenamed(data, cfg.Renamed); len(names) > 0 {
-		n.log.Warn("scripts can still call renamed commands by their original names; block them with ACL rules such as -flushall", "commands", strings.Join(names, " "))
+	cfg := s.settings.Config()
+	if names := scriptableRenamed(s.table, cfg.Renamed); len(names) > 0 {
+		s.log.Warn("scripts can still call renamed commands by their original names; block them with ACL rules such as -flushall", "commands", strings.Join(names, " "))
 	}
-	dataTuning, sentinelTuning := n.tunings(cfg)
+	dataTuning, sentinelTuning := s.tunings(cfg)
 	self := infoapi.Identity{
-		Version: n.version, RedisVersion: command.RedisVersion, Supervised: n.supervisor,
-		RunID: n.members.Self().RunID, NodeID: n.members.Self().ID, Port: cmp.Or(cfg.Port, cfg.TLS.Port),
+		Version: s.version, RedisVersion: command.RedisVersion, Supervised: s.supervisor,
+		RunID: s.members.Self().RunID, NodeID: s.members.Self().ID, Port: cmp.Or(cfg.Port, cfg.TLS.Port),
 		Ephemeral: cfg.Ephemeral,
 	}
 	dataFile, sentinelFile := cfg.AbsoluteFiles()
 	self.ClusterPort, self.ConfigFile = cmp.Or(cfg.ClusterPorts()), dataFile
-	n.data = respserver.New(n.dataPortConfig(cfg, data, self, dataTuning))
+	data := respserver.New(s.dataPortConfig(self, dataTuning, later))
 	self.Port, self.ConfigFile = cmp.Or(cfg.SentinelPort, cfg.SentinelTLS.Port), sentinelFile
 	port := respserver.Config{
-		Table:    sentinel,
+		Table:    table,
 		Identity: self,
 		Sentinel: true,
 		Runtime:  sentinelTuning,
-		Hub:      n.hub,
-		Shutdown: n.stopper.shutdown,
-		Info:     n.discovery,
-		Clock:    n.clock,
-		Log:      n.log,
+		Hub:      s.hub,
+		Shutdown: s.stopper.shutdown,
+		Info:     s.discovery,
+		Clock:    s.clock,
+		Log:      s.log,
 
 		PendingBudget: sentinelBudget / 4,
 		RequestBudget: sentinelBudget,
 	}
-	n.sentinel = respserver.New(port)
-	if port.Table, err = discovery.OutageTable(n.discovery, n.options); err != nil {
-		return fmt.Errorf("build the Sentinel outage command table: %w", err)
-	}
-	n.outage = respserver.New(port)
-	return nil
+	sentinel := respserver.New(port)
+	port.Table = outageTable
+	return &servers{s, data, sentinel, respserver.New(port)}, nil
 }
 
 // scriptableRenamed returns the renamed commands that scripts can still call by their original
@@ -110,60 +116,47 @@ func scriptableRenamed(table *command.Table, renamed []config.Rename) (names []s
 	return names
 }
 
-func (n *Node) adminConfig() adminapi.Config {
-	return adminapi.Config{
-		Members:    n.membership,
-		Digests:    n.digests,
-		Backup:     n.backupFeed,
-		Importer:   n.importer,
-		Peer:       n.importer,
-		Standby:    n.importer,
-		Failover:   n.handovers.Failover,
-		StatusJSON: n.status.JSON,
-		Skip:       n.crashLoop.SkipRequest,
-	}
-}
-
-func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self infoapi.Identity, tuning respserver.RuntimeConfig) respserver.Config {
+func (s *services) dataPortConfig(self infoapi.Identity, tuning respserver.RuntimeConfig, later *Node) respserver.Config {
+	cfg := s.settings.Config()
 	return respserver.Config{
-		Table:       table,
+		Table:       s.table,
 		Renamed:     cfg.Renamed,
 		Identity:    self,
 		LocalReads:  cfg.ReadMode == config.ReadLocal,
 		Runtime:     tuning,
-		Submit:      n.relay,
-		Confirm:     n.raft,
-		ReadBarrier: n.relay,
-		Forwarder:   n.relay,
-		Data:        dataSource{n.fsm, n.relay},
-		Roles:       n.roles,
-		Replication: n.replication,
-		Shard:       &n.cluster,
-		Persist:     n.snapshots,
-		Settings:    configCommand{n.settings, n},
-		Users:       n.users,
-		UserFile:    n.users.File(),
-		Joiner:      joiner{n},
-		Upstream:    n.upstream,
-		Info:        n.status,
-		Hub:         n.channels,
-		Messages:    n.messages,
-		Tracking:    n.tracked,
-		Latency:     n.latency,
-		Waiters:     n.waits,
-		Shutdown:    n.stopper.shutdown,
-		Primacy:     n.state.Primacy,
-		PeerLinkUp:  n.status.PeerLinkUp,
-		Outage:      n.status.Outage,
-		CheckMemory: n.memory.Refusal,
-		Level:       n.fsm.Level,
-		Timeouts:    &n.scripts.Timeouts,
+		Submit:      s.relay,
+		Confirm:     s.raft,
+		ReadBarrier: s.relay,
+		Forwarder:   s.relay,
+		Data:        dataSource{s.fsm, s.relay},
+		Roles:       s.roles,
+		Replication: s.replication,
+		Shard:       &later.cluster,
+		Persist:     s.snapshots,
+		Settings:    configCommand{s.settings, later},
+		Users:       s.users,
+		UserFile:    s.users.File(),
+		Joiner:      joiner{later},
+		Upstream:    s.upstream,
+		Info:        nodeInfo{later},
+		Hub:         s.channels,
+		Messages:    s.messages,
+		Tracking:    s.tracked,
+		Latency:     s.latency,
+		Waiters:     s.waits,
+		Shutdown:    s.stopper.shutdown,
+		Primacy:     s.state.Primacy,
+		PeerLinkUp:  func() bool { return later.status.PeerLinkUp() },
+		Outage:      func() string { return later.status.Outage() },
+		CheckMemory: s.memory.Refusal,
+		Level:       s.fsm.Level,
+		Timeouts:    &s.scripts.Timeouts,
 		SizeOf:      raftfsm.SizeOf,
-		Clock:       n.clock,
-		Log:         n.log,
+		Clock:       s.clock,
+		Log:         s.log,
 
-		PendingBudget: n.memory.ReplyBudget(),
-		RequestBudget: n.memory.Budget(),
+		PendingBudget: s.memory.ReplyBudget(),
+		RequestBudget: s.memory.Budget(),
 	}
 }
 
@@ -171,6 +164,10 @@ func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self inf
 // subscriptions and tracking each get the full budget; unread replies get a quarter of it. The
 // limit is low because the port is often unauthenticated.
 const sentinelBudget = 32 << 20
+
+type nodeInfo struct{ n *Node }
+
+func (i nodeInfo) Info() infoapi.Info { return i.n.status.Info() }
 
 type dataSource struct {
 	fsm   *raftfsm.FSM
@@ -191,14 +188,14 @@ func (s dataSource) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 	return s.relay.Expire(ctx, keys)
 }
 
-func (n *Node) openMonitor() error {
-	n.status = monitor.New(monitor.Config{
-		Settings: n.settings, Clock: n.clock, Log: n.log, Started: n.started, Timings: n.timings,
-		Store: n.state, FSM: n.fsm, Proposer: n.proposer, Raft: n.raft, CrashLoop: n.crashLoop, Digests: n.digests,
-		Roles: n.roles, Relay: n.relay, Discovery: n.discovery, Members: n.members, Advertiser: n.advertiser,
-		SettingsCheck: n.settingsCheck, WallClocks: n.wallClocks, Replication: n.replication,
-		Importer: n.importer, Upstream: n.upstream, Backups: n.backups, Memory: n.memory, Scripts: n.scripts,
-		Certs: &n.certs, Saves: n.snapshots.Status, FailedHandshakes: n.sockets.failedHandshakes,
+func (s *servers) newMonitor(handovers *failover.Handovers) *monitor.Monitor {
+	return monitor.New(monitor.Config{
+		Settings: s.settings, Clock: s.clock, Log: s.log, Started: s.started, Latency: s.latency,
+		Store: s.state, FSM: s.fsm, Proposer: s.proposer, Raft: s.raft, CrashLoop: s.crashLoop, Digests: s.digests,
+		Roles: s.roles, Relay: s.relay, Discovery: s.discovery, Members: s.members, Advertiser: s.advertiser,
+		SettingsCheck: s.settingsCheck, WallClocks: s.wallClocks, Replication: s.replication,
+		Importer: s.importer, Upstream: s.upstream, Backups: s.backups, Memory: s.memory, Scripts: s.scripts,
+		Certs: &s.certs, Saves: s.snapshots.Status, FailedHandshakes: s.sockets.failedHandshakes,
+		Data: s.data, Sentinel: s.sentinel, Handovers: handovers,
 	})
-	return n.status.ServePeers()
 }

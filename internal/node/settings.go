@@ -107,7 +107,7 @@ const requirePass = "requirepass"
 // they are in effect on this node. It sends the values even if they match the local ones, because
 // the master may have newer values that this node has not applied yet.
 func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []config.Setting) error {
-	ctx, cancel := n.withTimeout(ctx, n.commitTimeout())
+	ctx, cancel := n.scripts.Timeouts.WithTimeout(ctx, n.commitTimeout())
 	defer cancel()
 	if i := slices.IndexFunc(list, func(s config.Setting) bool { return s.Name == requirePass }); i >= 0 {
 		if len(list) > 1 {
@@ -163,16 +163,16 @@ func (n *Node) tuneServers(c *config.Config) {
 	n.roles.Notify() // replica-mode may have changed
 }
 
-func (n *Node) tunings(c *config.Config) (data, sentinel respserver.RuntimeConfig) {
+func (s *services) tunings(c *config.Config) (data, sentinel respserver.RuntimeConfig) {
 	data, sentinel = tuning(c), tuning(c)
-	sentinel.Users = n.users.Sentinel(c.SentinelRequirePass)
-	data.MaxClients, sentinel.MaxClients = limits.SplitClients(c.MaxClients, n.files)
+	sentinel.Users = s.users.Sentinel(c.SentinelRequirePass)
+	data.MaxClients, sentinel.MaxClients = limits.SplitClients(c.MaxClients, s.files)
 	data.Protected, sentinel.Protected = c.ProtectedMode, c.SentinelProtected
 	sentinel.Requests = sentinelRequests
 	// The Sentinel port has no commands that show diagnostics.
 	sentinel.Diagnostics = config.Monitoring{}
-	if limit := int64(data.MaxClients); n.clients.Swap(limit) != limit && data.MaxClients < c.MaxClients {
-		n.log.Warn("open file limit is too low for maxclients; reducing the client limit", "maxclients", c.MaxClients,
+	if limit := int64(data.MaxClients); s.clients.Swap(limit) != limit && data.MaxClients < c.MaxClients {
+		s.log.Warn("open file limit is too low for maxclients; reducing the client limit", "maxclients", c.MaxClients,
 			"data_port", data.MaxClients, "sentinel_port", sentinel.MaxClients)
 	}
 	return data, sentinel

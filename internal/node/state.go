@@ -10,128 +10,134 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/bootstrap"
 	"github.com/holdfast/holdfast/internal/consensus/compaction"
 	"github.com/holdfast/holdfast/internal/consensus/crashloop"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
-	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/consensus/probe"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/frontend/notify"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/registry"
-	"github.com/holdfast/holdfast/internal/ops/backup"
 	"github.com/holdfast/holdfast/internal/ops/limits"
-	"github.com/holdfast/holdfast/internal/ops/pitr"
+	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
 
-// openState builds the state machine, the Raft node and the Proposer. If args.Raft is nil, the node
-// listens on raft-port.
-func (n *Node) openState(cfg *config.Config, args *Config, table *command.Table) error {
-	n.crashLoop = crashloop.New(table.ByName, n.log, n.stopper.fail)
-	n.fsm = raftfsm.New(raftfsm.Config{
-		Store:      n.state,
-		Lookup:     table.ByName,
-		Clock:      n.stateClock(args.Harness),
-		Log:        n.log,
-		Sink:       n,
-		Guard:      n.crashLoop,
-		Watch:      []raftfsm.Watcher{notify.NewInvalidator(n.tracked), n.messages, n.waits},
-		OnSettings: func(s store.Settings) { n.messages.Select(s.NotifyEvents) },
-		Waits:      n.waits,
-		Called: func(by int64, c *command.Call, reply resp.Value, work int64) {
-			n.data.RecordScriptCall(by, c, reply, work)
-		},
-		Denied:    n.deniedInScript,
-		Fatal:     n.stopper.fail,
-		Restoring: n.beforeRestore,
-		ClusterID: n.clusterID,
-		Clocks:    func() raftfsm.Clocks { return n.wallClocks.Voters() },
+// replica adds the state machine and its replication to base.
+type replica struct {
+	*base
 
-		Checkpoints: raftfsm.Checkpoints{Every: uint64(cfg.DigestEvery), Take: func(index uint64, freeze func() *store.Frozen) {
-			if !n.roles.Role().Loading { // digests are not compared while catching up
-				n.digests.Take(index, freeze)
+	crashLoop     *crashloop.Handler
+	fsm           *raftfsm.FSM
+	snapshots     *monitor.Snapshots
+	wallClocks    *registry.WallClocks
+	settingsCheck *registry.SettingsCheck
+	raft          *raftnode.Node
+	replication   registry.Replication
+	digests       *digestcheck.Checker
+	proposer      *raftfsm.Proposer
+}
+
+// openReplica locks the data directory and opens the Raft port.
+func openReplica(b *base, args *Config, later *Node) (*replica, error) {
+	cfg := b.settings.Config()
+	crashLoop := crashloop.New(b.table.ByName, b.log, b.stopper.fail)
+	fsm := b.newFSM(crashLoop, args.Harness, later)
+	snapshots := monitor.NewSnapshots(b.clock, fsm, func(ctx context.Context) error { return later.raft.Snapshot(ctx) })
+	wallClocks := registry.NewWallClocks(b.log, cfg.NodeID, b.clock, fsm, func() probe.Clocks { return later.raft.Clocks() })
+	check := registry.NewSettingsCheck(b.log, b.members, replicatedSettings(cfg), func() string { return later.raft.Secret() })
+	c := b.clusterConfig(fsm, args, later)
+	c.Source, c.Gossip = clusterSource{b, fsm, check}, crashLoop
+	raft, err := raftnode.Open(c)
+	if err != nil {
+		return nil, fmt.Errorf("open cluster node: %w", err)
+	}
+	digests := digestcheck.New(digestcheck.Config{Self: cfg.NodeID, Cluster: raft, Timeout: b.commitTimeout(), Stop: b.stopper.fail, Log: b.log})
+	if err = raft.Handle(digestcheck.Kind, digests.Serve); err == nil {
+		err = crashLoop.Open(raft, cfg.DataDir())
+	}
+	if err != nil {
+		return nil, errors.Join(err, raft.Close())
+	}
+	b.roles.Reset(raft.View().Cluster != "")
+	return &replica{
+		base: b, crashLoop: crashLoop, fsm: fsm, snapshots: snapshots, wallClocks: wallClocks, settingsCheck: check,
+		raft: raft, replication: registry.NewReplication(raft, fsm, b.members), digests: digests,
+		proposer: raftfsm.NewProposer(raftfsm.ProposerConfig{
+			FSM:       fsm,
+			Applier:   raft,
+			Log:       b.log,
+			NodeID:    cfg.NodeID,
+			ClusterID: later.clusterID,
+			Settings:  replicatedSettings(cfg),
+			Timeouts:  &b.scripts.Timeouts,
+			Alone:     func() bool { return b.roles.Role().Alone },
+			Health:    func() map[string]store.Health { return later.memberSync.HealthAtElection() },
+			Short:     func() (memory, disk bool) { return b.memory.Refusal() != nil, b.roles.Role().DiskLow },
+			Samples:   func() int { return b.settings.Config().MaxMemorySamples },
+		}),
+	}, nil
+}
+
+// close releases the data directory and the store. All components must have stopped.
+func (r *replica) close() error {
+	if err := r.raft.Close(); err != nil {
+		return err // the state machine may still be running
+	}
+	r.state.Close()
+	return r.crashLoop.Close()
+}
+
+// newFSM builds the state machine. h may be nil.
+func (b *base) newFSM(guard raftfsm.Guard, h *Harness, later *Node) *raftfsm.FSM {
+	clk := b.clock
+	if h != nil {
+		clk = h.Time
+	}
+	return raftfsm.New(raftfsm.Config{
+		Store:      b.state,
+		Lookup:     b.table.ByName,
+		Clock:      clk,
+		Log:        b.log,
+		Sink:       later,
+		Guard:      guard,
+		Watch:      []raftfsm.Watcher{notify.NewInvalidator(b.tracked), b.messages, b.waits},
+		OnSettings: func(s store.Settings) { b.messages.Select(s.NotifyEvents) },
+		Waits:      b.waits,
+		Called: func(by int64, c *command.Call, reply resp.Value, work int64) {
+			later.data.RecordScriptCall(by, c, reply, work)
+		},
+		Denied:    later.deniedInScript,
+		Fatal:     b.stopper.fail,
+		Restoring: later.beforeRestore,
+		ClusterID: later.clusterID,
+		Clocks:    func() raftfsm.Clocks { return later.wallClocks.Voters() },
+
+		Checkpoints: raftfsm.Checkpoints{Every: uint64(b.settings.Config().DigestEvery), Take: func(index uint64, freeze func() *store.Frozen) {
+			if !b.roles.Role().Loading { // digests are not compared while catching up
+				later.digests.Take(index, freeze)
 			}
 		}},
 	})
-	n.snapshots = pitr.NewSnapshots(n.clock, n.fsm, func(ctx context.Context) error { return n.raft.Snapshot(ctx) })
-	n.wallClocks = registry.NewWallClocks(n.log, cfg.NodeID, n.clock, n.fsm, func() probe.Clocks { return n.raft.Clocks() })
-	c := n.clusterConfig(cfg)
-	if args.Raft != nil {
-		c.Listen = func() ([]net.Listener, error) { return args.Raft, nil }
-	}
-	if args.TuneLog != nil {
-		args.TuneLog(&c.Log)
-	}
-	n.stopper.save = n.snapshots.Save
-	if cfg.Ephemeral {
-		n.makeEphemeral(&c, table, args.Harness)
-	}
-	var err error
-	if n.raft, err = raftnode.Open(c); err != nil {
-		return fmt.Errorf("open cluster node: %w", err)
-	}
-	if err := n.crashLoop.Open(n.raft, cfg.DataDir()); err != nil {
-		return err
-	}
-	n.replication = registry.NewReplication(n.raft, n.fsm, n.members)
-	n.roles.Reset(n.clusterID() != "")
-	n.digests = digestcheck.New(digestcheck.Config{Self: cfg.NodeID, Cluster: n.raft, Timeout: n.commitTimeout(), Stop: n.stopper.fail, Log: n.log})
-	if err := n.raft.Handle(digestcheck.Kind, n.digests.Serve); err != nil {
-		return errors.Join(err, n.raft.Close())
-	}
-	n.proposer = n.newProposer(cfg)
-	return nil
 }
 
-func (n *Node) openBackups(table *command.Table, w backup.Writer) {
-	log := &pitr.Log{Raft: n.raft, FSM: n.fsm, Table: table, Skipped: n.crashLoop.Skipped}
-	w.Release, w.Log = n.version, n.log
-	n.backupFeed = pitr.NewFeed(log)
-	n.backups = pitr.NewScheduler(pitr.SchedulerConfig{
-		Source: log, Writer: w, Settings: n.settings, Clock: n.clock, Log: n.log,
-		IsMaster: n.roles.IsMaster,
-	})
-}
-
-func (n *Node) newProposer(cfg *config.Config) *raftfsm.Proposer {
-	return raftfsm.NewProposer(raftfsm.ProposerConfig{
-		FSM:       n.fsm,
-		Applier:   n.raft,
-		Log:       n.log,
-		NodeID:    cfg.NodeID,
-		ClusterID: n.clusterID,
-		Settings:  replicatedSettings(cfg),
-		Timeouts:  &n.scripts.Timeouts,
-		Alone:     func() bool { return n.roles.Role().Alone },
-		Health:    func() map[string]store.Health { return n.memberSync.HealthAtElection() },
-		Short:     func() (memory, disk bool) { return n.memory.Refusal() != nil, n.roles.Role().DiskLow },
-		Samples:   func() int { return n.settings.Config().MaxMemorySamples },
-	})
-}
-
-// deniedInScript reports an ACL denial to the data port's server. It looks up the server on each
-// call, because the server is built after the components that use this callback.
 func (n *Node) deniedInScript(origin int64, c *command.Call, why acl.Denial, object []byte) {
 	n.data.RecordScriptDenial(origin, c, why, object)
 }
 
 // clusterID returns the ID assigned to the cluster at bootstrap, or "" before that.
-func (n *Node) clusterID() string {
-	if n.raft == nil { // raftnode.Open is still restoring the snapshot
-		return ""
-	}
-	return datadir.BaseID(n.raft.View().Cluster)
-}
+func (n *Node) clusterID() string { return datadir.BaseID(n.raft.View().Cluster) }
 
 // bootstrapConfig returns the part of the cluster configuration that determines whether the node
-// may start. It does not use the node's state, so Check can call it on a zero Node.
-func (n *Node) bootstrapConfig(cfg *config.Config) raftnode.Config {
+// may start. discover is used only if the replicaof directive is set.
+func bootstrapConfig(cfg *config.Config, discover func(context.Context) (bootstrap.JoinTarget, error)) raftnode.Config {
 	c := raftnode.Config{
 		NodeID:            cfg.NodeID,
 		Dir:               cfg.DataDir(),
@@ -143,10 +149,10 @@ func (n *Node) bootstrapConfig(cfg *config.Config) raftnode.Config {
 		Secret:            cfg.ClusterSecret,
 		Password:          cfg.NodePassword(),
 		ElectionTimeout:   cfg.ElectionTimeout,
-		Log:               raftnode.LogConfig{Driver: logstore.Driver{}, Store: cfg.LogStore},
+		Log:               raftnode.LogConfig{Store: cfg.LogStore},
 	}
 	if cfg.ReplicaOf != "" {
-		c.Discover = n.findCluster
+		c.Discover = discover
 	}
 	for _, p := range cfg.Peers {
 		c.Peers = append(c.Peers, datadir.Peer(p))
@@ -154,40 +160,67 @@ func (n *Node) bootstrapConfig(cfg *config.Config) raftnode.Config {
 	return c
 }
 
-func (n *Node) clusterConfig(cfg *config.Config) raftnode.Config {
-	c := n.bootstrapConfig(cfg)
+func (b *base) clusterConfig(fsm *raftfsm.FSM, args *Config, later *Node) raftnode.Config {
+	cfg := b.settings.Config()
+	c := bootstrapConfig(cfg, later.findCluster)
 	c.Listen = func() ([]net.Listener, error) {
+		if args.Raft != nil {
+			return args.Raft, nil
+		}
 		return listen.Port(context.Background(), cfg.BindAddresses(), cfg.RaftPort)
 	}
 	c.Lease = cfg.ReadMode == config.ReadLease
+	c.Log.Driver = args.Extensions.LogDriver
 	c.Log.Retention, c.Log.Times = cfg.LogRetention, storedTimes{}
 	// Use the highest allowed value, because the cluster can change max-entry-bytes at run time.
 	c.Log.MaxEntryBytes = limits.MaxEntryBytes
 	c.Log.Check = raftfsm.CheckEntry
-	c.Log.DatasetBytes = n.state.Used // must be fast, because pings to peers wait for it
-	c.Log.Work = func() uint64 { return n.fsm.Stats().Work }
+	c.Log.DatasetBytes = b.state.Used // must be fast, because pings to peers wait for it
+	c.Log.Work = func() uint64 { return fsm.Stats().Work }
 	c.Space = datadir.SpaceConfig{Threshold: lowDisk, Reserve: diskReserve}
-	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, clusterSource{n}, n.clock, n.log
-	c.Observe = n.timings.Observe(func(took time.Duration, err error) {
-		n.crashLoop.SnapshotTaken()
-		n.snapshots.Observe(took, err)
-	})
-	c.Gossip = n.crashLoop
-	c.Reconnect = func() { n.relay.Renew() }
-	c.Flip = flip(n.state)
-	c.ScriptRunning = n.scripts.Running
+	c.FSM, c.Clock, c.Logger = fsm, b.clock, b.log
+	c.Observe = b.observers(fsm, args.Extensions.Observe, later)
+	c.Reconnect = func() { later.relay.Renew() }
+	c.Flip = flip(b.state)
+	c.ScriptRunning = b.scripts.Running
 	if cfg.NodesUseTLS() {
-		c.TLS = n.certs.Data
+		c.TLS = b.certs.Data
 	}
-	c.Observe.MasterTime, c.Observe.PeerTime = n.fsm.ObserveMasterTime, n.fsm.ObservePeerTime
-	c.Observe.Tick = func() {
-		n.roles.Beat()
-		n.wallClocks.Beat()
-		wake.Notify(n.tickDue)
-		n.memory.Beat()
+	if args.Tune != nil {
+		args.Tune(&c)
 	}
-	c.Observe.AddrLearned = n.advertiser.Notify
+	if cfg.Ephemeral {
+		b.makeEphemeral(&c, args.Harness)
+	}
 	return c
+}
+
+// observers returns the callbacks for Raft's events. histogram may be nil.
+func (b *base) observers(fsm *raftfsm.FSM, histogram func(string, time.Duration), later *Node) raftnode.Observe {
+	record := func(event string, took time.Duration) {
+		b.latency.Record(event, took)
+		if histogram != nil {
+			histogram(event, took)
+		}
+	}
+	return raftnode.Observe{
+		StoreLogs: func(took time.Duration) { record(latency.EventLogSync, took) },
+		Round:     func(took time.Duration) { record(latency.EventConfirmation, took) },
+		Snapshot: func(took time.Duration, err error) {
+			if err == nil {
+				record(latency.EventSnapshot, took)
+			}
+			later.crashLoop.SnapshotTaken()
+			later.snapshots.Observe(took, err)
+		},
+		Tick: func() {
+			b.roles.Beat()
+			later.wallClocks.Beat()
+			wake.Notify(b.tickDue)
+			b.memory.Beat()
+		},
+		MasterTime: fsm.ObserveMasterTime, PeerTime: fsm.ObservePeerTime, AddrLearned: b.advertiser.Notify,
+	}
 }
 
 const (
@@ -197,22 +230,26 @@ const (
 	diskReserve = 128 << 20 // enough for two log segments
 )
 
-type clusterSource struct{ n *Node }
+type clusterSource struct {
+	b     *base
+	fsm   *raftfsm.FSM
+	check *registry.SettingsCheck
+}
 
 var _ raftnode.Source = clusterSource{}
 
 // Established returns the term in which this node is serving as master, or 0 if it is not. A Raft
 // leader that is not serving must not be reported as master.
-func (s clusterSource) Established() uint64 { return s.n.roles.ServingTerm() }
+func (s clusterSource) Established() uint64 { return s.b.roles.ServingTerm() }
 
-func (s clusterSource) Applied() uint64 { return s.n.fsm.Applied() }
+func (s clusterSource) Applied() uint64 { return s.fsm.Applied() }
 
-func (s clusterSource) Info() []byte { return s.n.members.Encode(s.n.settingsCheck.Hashes()) }
+func (s clusterSource) Info() []byte { return s.b.members.Encode(s.check.Hashes()) }
 
 // Time returns the current cluster time in ms, and whether it is known.
-func (s clusterSource) Time() (now int64, known bool) { return s.n.fsm.Now(), s.n.fsm.TimeKnown() }
+func (s clusterSource) Time() (now int64, known bool) { return s.fsm.Now(), s.fsm.TimeKnown() }
 
-func (s clusterSource) LowMemory() bool { return s.n.state.AboveCeiling() }
+func (s clusterSource) LowMemory() bool { return s.b.state.AboveCeiling() }
 
 type storedTimes struct{}
 
@@ -229,7 +266,7 @@ func (n *Node) Applied(u raftfsm.Update) {
 	n.messages.Flush()
 	n.crashLoop.Reached(u.Term, u.Index)
 	if u.Restored {
-		n.closeTracking() // disconnect the clients that connected during the restore
+		n.data.CloseTracking() // disconnect the clients that connected during the restore
 		wake.Notify(n.restored)
 	}
 	n.followPrimacy()
@@ -254,9 +291,7 @@ func (n *Node) followPrimacy() {
 		return
 	}
 	n.primacy = cur
-	if n.data != nil { // nil during startup
-		n.data.PrimacyChanged(prev, cur)
-	}
+	n.data.PrimacyChanged(prev, cur)
 	n.roles.Notify()
 }
 
@@ -265,11 +300,5 @@ func (n *Node) followPrimacy() {
 func (n *Node) beforeRestore() {
 	n.log.Info("restoring snapshot")
 	n.messages.Skip()
-	n.closeTracking()
-}
-
-func (n *Node) closeTracking() {
-	if n.data != nil { // nil during startup
-		n.data.CloseTracking()
-	}
+	n.data.CloseTracking()
 }

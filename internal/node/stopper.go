@@ -24,8 +24,8 @@ type stopper struct {
 	next      atomic.Pointer[config.Config] // configuration to restart with after REPLICAOF, or nil
 }
 
-func newStopper(log *slog.Logger) *stopper {
-	return &stopper{log: log, failed: make(chan error, 1), requested: make(chan struct{}, 1)}
+func newStopper(log *slog.Logger, save func(context.Context) error) *stopper {
+	return &stopper{log: log, save: save, failed: make(chan error, 1), requested: make(chan struct{}, 1)}
 }
 
 var errState = errors.New("fatal state machine error")

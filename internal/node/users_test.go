@@ -182,7 +182,7 @@ func TestInvalidUsersAreRejected(t *testing.T) {
 	} {
 		c := conf(t, "n1", testkit.Ports(t))
 		change(c)
-		n, err := open(&Config{Directives: c})
+		n, err := open(&Config{Extensions: onDisk, Tune: smallFiles, Directives: c})
 		if err == nil {
 			err = errors.Join(errors.New("the node started"), n.close())
 		}

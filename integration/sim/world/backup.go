@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast/holdfast/integration/internal/verify"
 	"github.com/holdfast/holdfast/integration/sim/kernel"
 	"github.com/holdfast/holdfast/internal/ha/status"
-	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/node/full"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 )
 
@@ -229,7 +229,7 @@ func (b *backups) verifyBackups() {
 	keys, err := backup.Identities(b.identity)
 	b.must(err)
 	for i := range catalog.Backups {
-		if err := node.VerifyBackup(context.Background(), &catalog.Backups[i], location, keys, b.servers[0].logger()); err != nil {
+		if err := full.VerifyBackup(context.Background(), &catalog.Backups[i], location, keys, b.servers[0].logger()); err != nil {
 			b.Violation("backup", "verification failed: "+err.Error())
 		}
 		b.Count("check: backup verified")

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/node/full"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -74,7 +74,7 @@ func (b *backups) restore(source string, at, committed int64) {
 		reach = b.promised
 	}
 	target := pitr.Target{Dir: source, Identity: b.identity, At: time.UnixMilli(at), Latest: at == latest, IncludeWithheld: true}
-	report, err := node.Restore(context.Background(), s.config(), s.logger(), target, false)
+	report, err := full.Restore(context.Background(), s.config(), s.logger(), target, false)
 	b.record("operator", fmt.Sprintf("restore of %s to %d", s.ID, at), fmt.Sprintf(": %q %v", report, err))
 	if err != nil {
 		b.checkRestoreError(err, at, reach, committed == latest)
@@ -182,7 +182,7 @@ func (b *backups) undoMistake(f *injection) error {
 		})
 	}
 	time.Sleep(f.duration)
-	report, err := node.Restore(context.Background(), b.servers[0].config(), b.servers[0].logger(), pitr.Target{
+	report, err := full.Restore(context.Background(), b.servers[0].config(), b.servers[0].logger(), pitr.Target{
 		Dir: b.store.Root, Identity: b.identity, At: time.UnixMilli(created.Int()), Match: []string{prefix + "*"}, Undo: []string{"UNLINK"},
 		Into: &pitr.LiveCluster{Client: restoreClient{b.cluster}, Now: time.UnixMilli(created.Int()), MaxBytes: 1 << 20, Databases: 1},
 	}, false)

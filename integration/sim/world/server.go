@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/node/full"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -108,10 +109,10 @@ func (s *server) start() {
 // serve is the main function of the node's process.
 func (s *server) serve(l *life) error {
 	p := s.cluster.plan
-	n, err := node.Open(node.Config{
+	n, err := full.Open(node.Config{
 		Directives: s.config(), Metrics: node.Disabled(), Log: s.logger(), Version: "simulated", Clock: s.host.Clock,
-		TuneLog: func(c *raftnode.LogConfig) {
-			c.SnapshotBytes, c.TrailingBytes, c.SegmentBytes = p.snapshotBytes, p.trailingBytes, p.segmentBytes
+		Tune: func(c *raftnode.Config) {
+			c.Log.SnapshotBytes, c.Log.TrailingBytes, c.Log.SegmentBytes = p.snapshotBytes, p.trailingBytes, p.segmentBytes
 		},
 	})
 	if err != nil {

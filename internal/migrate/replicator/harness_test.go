@@ -30,8 +30,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Raft never resolves the futures of entries that were pending when it shut down.
-	leak.Main(m, "github.com/holdfast/holdfast/raftfsm.(*Proposer).await")
+	leak.Main(m)
 }
 
 const (

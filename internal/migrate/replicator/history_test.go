@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/logstore"
 	"github.com/holdfast/holdfast/internal/node"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store/primacy"
@@ -127,7 +128,7 @@ func startPrimary(t *testing.T, dir string) (addr string, stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := node.Open(node.Config{Directives: directives, Data: node.AnyPort(), Sentinel: node.Disabled(), Metrics: node.Disabled()})
+	n, err := node.Open(node.Config{Extensions: node.Extensions{LogDriver: logstore.Driver{}}, Directives: directives, Data: node.AnyPort(), Sentinel: node.Disabled(), Metrics: node.Disabled()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -123,6 +123,7 @@ func (g gatherLog) Println(v ...any) {
 
 // Server is the admin HTTP server.
 type Server struct {
+	pages http.Handler
 	http  *http.Server
 	tls   *TLS
 	conns connLimiter
@@ -130,8 +131,8 @@ type Server struct {
 
 // New returns a Server. Call Run to serve connections.
 func New(cfg Config) *Server {
-	s := &Server{tls: cfg.TLS}
 	pages := Handler(cfg)
+	s := &Server{pages: pages, tls: cfg.TLS}
 	if s.tls != nil {
 		pages = requireCertificate(pages, s.tls.Private)
 	}
@@ -153,6 +154,9 @@ func New(cfg Config) *Server {
 	}
 	return s
 }
+
+// Handler returns the pages without the check for client certificates, like the Handler function.
+func (s *Server) Handler() http.Handler { return s.pages }
 
 func (s *Server) listener(l net.Listener) net.Listener {
 	l = listener{l, &s.conns}

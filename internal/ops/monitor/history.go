@@ -56,7 +56,7 @@ type history struct {
 func (m *Monitor) Run(ctx context.Context) error {
 	for {
 		p := m.measure()
-		commands, durations := m.servers.Data.Reporter().Activity.CommandTotals()
+		commands, durations := m.cfg.Data.Reporter().Activity.CommandTotals()
 		m.history.add(p, totals{m.cfg.Clock.Boot(), commands, durations})
 		next := time.Unix(p.At, 0).Add(historyInterval)
 		if !clock.Sleep(ctx, min(next.Sub(time.UnixMilli(m.cfg.FSM.Time())), 2*historyInterval)) {
@@ -67,7 +67,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 
 // measure returns a point with the current values of the gauges.
 func (m *Monitor) measure() point {
-	data := m.storeStats().stats
+	data := m.StoreStats()
 	p := point{
 		At:   time.UnixMilli(m.cfg.FSM.Time()).Round(historyInterval).Unix(),
 		Data: data.UsedBytes, MaxMemory: m.cfg.Settings.Config().MaxMemory,

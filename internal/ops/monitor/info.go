@@ -53,6 +53,9 @@ func (m *Monitor) storeStats() storeStats {
 	})
 }
 
+// StoreStats returns the store's statistics. It does not wait for a long script.
+func (m *Monitor) StoreStats() store.Stats { return m.storeStats().stats }
+
 // raftLines returns the Raft section of INFO. The highest apply level that this release supports is
 // passed in supported.
 func raftLines(v *raftnode.View, fsm *raftfsm.FSM, digest uint64, supported int) []config.Setting {

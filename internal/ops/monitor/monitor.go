@@ -1,5 +1,5 @@
-// Package monitor reports on a node and its cluster: Prometheus metrics, INFO, the status page and
-// health checks. It only reads from the components that it is given.
+// Package monitor reports on a node and its cluster: INFO, the status page and health checks.
+// It only reads from the components that it is given.
 package monitor
 
 import (
@@ -24,7 +24,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/ops/limits"
-	"github.com/holdfast/holdfast/internal/ops/pitr"
+	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -38,7 +38,7 @@ type Config struct {
 	Clock    clock.Clock
 	Log      *slog.Logger
 	Started  time.Duration // clock.Boot time at node startup
-	Timings  *Timings
+	Latency  *latency.Events
 
 	Store     *store.Store
 	FSM       *raftfsm.FSM
@@ -58,25 +58,28 @@ type Config struct {
 
 	Importer *importer.Importer
 	Upstream *psyncserver.Server
-	Backups  *pitr.Scheduler
+	Backups  Backups // nil if the node cannot save backups
 	Memory   *limits.Memory
 	Scripts  *limits.ScriptMonitor
 	Certs    *certs.Ports
+
+	Data, Sentinel *respserver.Server
+	Handovers      *failover.Handovers
 
 	Saves            func() nodeapi.SaveStatus
 	FailedHandshakes func() int64
 }
 
-// Servers lists the components that are built after the Monitor, because they depend on it.
-type Servers struct {
-	Data, Sentinel *respserver.Server
-	Handovers      *failover.Handovers
+// Backups reports on a node's continuous backups.
+type Backups interface {
+	// Status returns nil if backups are disabled. Only the master knows their state, so on a
+	// replica the status is empty and known is false.
+	Status() (s *status.Backup, known bool)
 }
 
 // Monitor gathers status and statistics. It is safe for concurrent use.
 type Monitor struct {
 	cfg     Config
-	servers Servers
 	stats   limits.Bypassable[storeStats]
 	history history
 
@@ -93,11 +96,11 @@ type Monitor struct {
 	lag     lag
 }
 
-// New returns a Monitor. The caller must call SetServers before the node starts.
+// New returns a Monitor.
 func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
 
-// SetServers supplies the components that are built after the Monitor.
-func (m *Monitor) SetServers(s Servers) { m.servers = s }
+// Config returns the components that m reads from. The result must not be modified.
+func (m *Monitor) Config() *Config { return &m.cfg }
 
 // ErrNotReady is returned when the node fails its readiness check.
 var ErrNotReady = errors.New("the node has not caught up with the cluster")
@@ -135,7 +138,7 @@ func (m *Monitor) VerifyMaster(ctx context.Context) error {
 
 // PeerLinkUp reports whether nothing is known to be wrong between the cluster and its peer. Only
 // the master knows of all problems.
-func (m *Monitor) PeerLinkUp() bool { return !m.primacy().HasProblem() }
+func (m *Monitor) PeerLinkUp() bool { return !m.Primacy().HasProblem() }
 
 // ErrStuck is returned when the node fails its liveness check.
 var ErrStuck = errors.New("the node has stopped refreshing its cluster view")

@@ -47,7 +47,7 @@ func (m *Monitor) recentMasters() []status.Change {
 func (m *Monitor) Refresh(_, cur *failover.State) {
 	now := m.cfg.Clock.Boot()
 	m.trackMaster(&cur.View)
-	m.absence.observe(&cur.View, now, m.cfg.Timings.delays)
+	m.absence.observe(&cur.View, now, m.cfg.Latency)
 	m.lagging.Store(m.lag.observe(&cur.View, m.cfg.FSM.Applied(), now))
 	if cur.MasterlessSince != 0 {
 		m.warn(&cur.View, now-cur.MasterlessSince)
@@ -197,7 +197,7 @@ func (m *Monitor) queryStatus(ctx context.Context) *status.Cluster {
 		c.Masters = []status.Change{} // encode as [], not null
 	}
 	if len(m.cfg.Store.Policies()) > 0 { // otherwise there is no need to wait for the store's lock
-		c.Policies = status.DescribePolicies(m.storeStats().stats.Sessions)
+		c.Policies = status.DescribePolicies(m.StoreStats().Sessions)
 	}
 	c.Verdict = c.Judge()
 	return c
@@ -219,9 +219,9 @@ func merge(c *status.Cluster, responses []*response) {
 	}
 }
 
-// primacy returns this node's view of the primacy state, or nil if the cluster never had a
+// Primacy returns this node's view of the primacy state, or nil if the cluster never had a
 // peer.
-func (m *Monitor) primacy() *status.Primacy {
+func (m *Monitor) Primacy() *status.Primacy {
 	return status.DescribePrimacy(m.cfg.Store.Primacy(), m.cfg.Store.Import(), m.cfg.Importer.Problem(), m.cfg.FSM.Now())
 }
 
@@ -272,7 +272,7 @@ func (m *Monitor) localView(v *raftnode.View) *status.Cluster {
 
 func (m *Monitor) selfStatus() *response {
 	v, disk := m.cfg.Raft.View(), m.cfg.Raft.Stats().Disk
-	s := &response{Masters: m.recentMasters(), Primacy: m.primacy(), Replica: !m.cfg.Roles.IsMaster(), Node: status.Node{
+	s := &response{Masters: m.recentMasters(), Primacy: m.Primacy(), Replica: !m.cfg.Roles.IsMaster(), Node: status.Node{
 		Ready: v.Ready && !m.cfg.Store.Unloaded() && !m.lagging.Load(), Applied: m.cfg.FSM.Applied(),
 		Health: status.Health{Low: disk.Low, DiskHung: disk.Hung, Blocked: v.Local.Blocked, Differs: m.cfg.Digests.Stats().Differs, Paused: m.cfg.CrashLoop.PausedBefore()},
 	}}
@@ -299,24 +299,16 @@ func (m *Monitor) selfStatus() *response {
 	if role := m.cfg.Roles.Role(); role.Master {
 		s.Node.Health.Refuses = m.rejection(role.DiskFull, role.DiskLow)
 	}
-	s.Node.Health.Backup = m.backupStatus()
+	s.Node.Health.Backup, _ = m.BackupStatus()
 	return s
 }
 
-// backupStatus returns nil if backups are disabled, and an empty status on a replica.
-func (m *Monitor) backupStatus() *status.Backup {
-	if !m.cfg.Backups.Enabled() {
-		return nil
+// BackupStatus is like Backups.Status, but also works on a node that cannot save backups.
+func (m *Monitor) BackupStatus() (s *status.Backup, known bool) {
+	if m.cfg.Backups == nil {
+		return nil, false
 	}
-	b, _ := m.cfg.Backups.Status()
-	s := &status.Backup{Restorable: b.Restorable, Failing: b.Failing, Conflict: b.Conflict, Damaged: b.Damaged}
-	if b.Restorable != 0 {
-		s.AgeMillis = b.Age.Milliseconds()
-	}
-	if b.Gap.To != 0 {
-		s.Gap = &status.Gap{From: b.Gap.From, To: b.Gap.To}
-	}
-	return s
+	return m.cfg.Backups.Status()
 }
 
 // rejection returns the class of writes that the master is rejecting, or "".
@@ -330,7 +322,7 @@ func (m *Monitor) rejection(diskFull, diskShort bool) string {
 		return status.RefusesKeys
 	case memory != nil:
 		return status.RefusesMemory
-	case m.servers.Data.WritesPaused():
+	case m.cfg.Data.WritesPaused():
 		return status.RefusesPaused
 	}
 	return ""

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
@@ -87,7 +88,7 @@ func NewWriter(c *config.Config) (w backup.Writer, err error) {
 
 // Refresh must be called on every heartbeat and whenever the node's role may have changed.
 func (s *Scheduler) Refresh() {
-	if !s.Enabled() {
+	if s.cfg.Writer.Store == nil {
 		return
 	}
 	master, now, bytes := s.cfg.IsMaster(), s.cfg.Clock.Boot(), s.cfg.Source.Raft.LogBytes()
@@ -222,42 +223,30 @@ const (
 	damageReportMilli = 3600 * 1000      // how long lost files are reported after the repair
 )
 
-// BackupStatus is the master's view of the cluster's backups.
-type BackupStatus struct {
-	// Restorable is the latest restore point in ms of cluster time. It is 0 if there is none,
-	// or if this master has not been able to list the backups yet.
-	Restorable int64
-	// Age is the time since the restorable backup was last up to date. In an idle cluster, it is
-	// less than the time since Restorable. It is meaningless if Restorable is 0.
-	Age      time.Duration
-	Failing  bool       // the last attempt failed
-	Conflict bool       // it failed with backup.ErrConflict
-	Damaged  bool       // files were found missing within the last hour
-	Gap      backup.Gap // most recent gap if it ended within the last day, or zero
-}
-
-// Enabled reports whether this node is configured to save backups.
-func (s *Scheduler) Enabled() bool { return s.cfg.Writer.Store != nil }
-
-// Status returns the state of the backups. It is known only on the master, and only if backups are
-// enabled.
-func (s *Scheduler) Status() (status BackupStatus, known bool) {
+// Status returns the master's view of the cluster's backups, or nil if backups are disabled. On a
+// replica the status is empty and known is false.
+func (s *Scheduler) Status() (b *status.Backup, known bool) {
+	if s.cfg.Writer.Store == nil {
+		return nil, false
+	}
 	s.mu.Lock()
 	o, master := s.mu.outcome, s.mu.master
 	s.mu.Unlock()
 	if !master {
-		return status, false
+		return &status.Backup{}, false
 	}
 	now := s.cfg.Source.FSM.Time()
-	status = BackupStatus{
+	b = &status.Backup{
 		Restorable: o.Restorable,
-		Age:        time.Duration(max(0, now-max(o.Restorable, o.complete))) * time.Millisecond,
 		Failing:    o.err != nil,
 		Conflict:   errors.Is(o.err, backup.ErrConflict),
 		Damaged:    o.Broken || now-o.damaged < damageReportMilli,
 	}
-	if now-o.Gap.To < gapReportMilli {
-		status.Gap = o.Gap
+	if o.Restorable != 0 { // in an idle cluster, the age is less than the time since Restorable
+		b.AgeMillis = max(0, now-max(o.Restorable, o.complete))
 	}
-	return status, true
+	if o.Gap.To != 0 && now-o.Gap.To < gapReportMilli {
+		b.Gap = &status.Gap{From: o.Gap.From, To: o.Gap.To}
+	}
+	return b, true
 }

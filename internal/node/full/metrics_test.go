@@ -1,4 +1,4 @@
-package node
+package full
 
 import (
 	"context"
@@ -9,18 +9,19 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/store"
 )
 
 func (m *member) httpGet(path string) (status int, body string) {
 	m.tb.Helper()
-	ctx, cancel := context.WithTimeout(m.tb.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(m.tb.Context(), soon)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+testkit.Loopback(m.cfg.MetricsPort)+path, http.NoBody)
 	if err != nil {
@@ -87,66 +88,71 @@ var onlyOn = map[string]string{
 	"redis_connected_slave_offset_bytes": "master", "redis_connected_slave_lag_seconds": "master",
 }
 
+// The checks share a cluster. The last one changes the counters that the second one expects.
+func TestMetricsPort(t *testing.T) {
+	t.Parallel()
+	all := trio(t, nil, "session-policy", "web PREFIX sess: OWNER @json/user TOMBSTONE 60")
+	master := waitMaster(t, all...)
+	testHealthEndpoints(t, all, master)
+	testMetricValues(t, all, master)
+	testMetricsPage(t, all, master)
+}
+
 // A running node exposes exactly the metrics in docs/reference/metrics.md, with the documented
 // labels and types, including the names that redis_exporter dashboards use.
-func TestMetricsPage(t *testing.T) {
-	t.Parallel()
-	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, append([]string{"session-policy", "web PREFIX sess: OWNER @json/user TOMBSTONE 60"}, times...)...)
-		master := waitMaster(t, all...)
-		equalDigests(t, all)
-		for _, m := range all {
-			c := m.dial()
-			for _, args := range [][]string{{"SET", "k", "v", "EX", "100"}, {"GET", "k"}, {"GET", "none"}, {"NOSUCH"}, {"GET"}} {
-				_, _ = c.Do(args...) // some of these commands are meant to fail
+func testMetricsPage(t *testing.T, all []*member, master *member) {
+	t.Helper()
+	for _, m := range all {
+		c := m.dial()
+		for _, args := range [][]string{{"SET", "k", "v", "EX", "100"}, {"GET", "k"}, {"GET", "none"}, {"NOSUCH"}, {"GET"}} {
+			_, _ = c.Do(args...) // some of these commands are meant to fail
+		}
+		c.MustDo(t, "CONFIG", "SET", "latency-monitor-threshold", "1")
+		for len(c.MustDo(t, "LATENCY", "LATEST").Elems) == 0 {
+			c.MustDo(t, "SAVE") // repeat until a SAVE exceeds the 1 ms threshold
+		}
+	}
+	list := describeMetrics(t)
+	for _, m := range all {
+		role := "slave"
+		if m == master {
+			role = "master"
+		}
+		page := m.scrape()
+		for name, desc := range list {
+			family := page[name]
+			switch {
+			case onlyOn[name] != "" && onlyOn[name] != role:
+				if family != nil {
+					t.Errorf("%s is present on a %s", name, role)
+				}
+				continue
+			case family == nil:
+				t.Errorf("%s is missing on the %s", name, role)
+				continue
 			}
-			c.MustDo(t, "CONFIG", "SET", "latency-monitor-threshold", "1")
-			for len(c.MustDo(t, "LATENCY", "LATEST").Elems) == 0 {
-				c.MustDo(t, "SAVE") // repeat until a SAVE exceeds the 1 ms threshold
+			if got := strings.ToLower(family.GetType().String()); got != kindOf(name) {
+				t.Errorf("%s is a %s, want %s", name, got, kindOf(name))
+			}
+			var labels []string
+			for _, l := range family.GetMetric()[0].GetLabel() {
+				labels = append(labels, l.GetName())
+			}
+			want := slices.Sorted(slices.Values(strings.Split(desc[0], ", ")))
+			if got := strings.Join(labels, ", "); got != strings.Join(want, ", ") {
+				t.Errorf("%s has labels %q, want %q", name, got, want)
+			}
+			if family.GetHelp() != desc[1] {
+				t.Errorf("%s has help %q, want %q", name, family.GetHelp(), desc[1])
 			}
 		}
-		list := describeMetrics(t)
-		for _, m := range all {
-			role := "slave"
-			if m == master {
-				role = "master"
-			}
-			page := m.scrape()
-			for name, desc := range list {
-				family := page[name]
-				switch {
-				case onlyOn[name] != "" && onlyOn[name] != role:
-					if family != nil {
-						t.Errorf("%s is present on a %s", name, role)
-					}
-					continue
-				case family == nil:
-					t.Errorf("%s is missing on the %s", name, role)
-					continue
-				}
-				if got := strings.ToLower(family.GetType().String()); got != kindOf(name) {
-					t.Errorf("%s is a %s, want %s", name, got, kindOf(name))
-				}
-				var labels []string
-				for _, l := range family.GetMetric()[0].GetLabel() {
-					labels = append(labels, l.GetName())
-				}
-				want := slices.Sorted(slices.Values(strings.Split(desc[0], ", ")))
-				if got := strings.Join(labels, ", "); got != strings.Join(want, ", ") {
-					t.Errorf("%s has labels %q, want %q", name, got, want)
-				}
-				if family.GetHelp() != desc[1] {
-					t.Errorf("%s has help %q, want %q", name, family.GetHelp(), desc[1])
-				}
-			}
-			for name := range page {
-				_, listed := list[name]
-				if !listed && !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") {
-					t.Errorf("%s is exposed but not documented", name)
-				}
+		for name := range page {
+			_, listed := list[name]
+			if !listed && !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") {
+				t.Errorf("%s is exposed but not documented", name)
 			}
 		}
-	})
+	}
 }
 
 // checkMetrics returns an error for each metric that does not have the wanted value.
@@ -160,48 +166,43 @@ func checkMetrics(page map[string]*dto.MetricFamily, want map[string]float64, la
 }
 
 // The metrics are correct for a cluster in a known state.
-func TestMetricValues(t *testing.T) {
-	t.Parallel()
-	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, times...)
-		master := waitMaster(t, all...)
-		c := master.dial()
-		for i := range 10 {
-			c.MustDo(t, "SET", "k"+itoa(i), "v")
+func testMetricValues(t *testing.T, all []*member, master *member) {
+	t.Helper()
+	c := master.dial()
+	for i := range 10 {
+		c.MustDo(t, "SET", "k"+itoa(i), "v")
+	}
+	c.MustDo(t, "EXPIRE", "k0", "1000")
+	c.MustDo(t, "GET", "k0")
+	page := master.scrape()
+	if err := checkMetrics(page, map[string]float64{
+		"redis_loading_dump_file": 0, "holdfast_settings_differ": 0, "holdfast_apply_panics_total": 0,
+		"holdfast_proposal_indoubt_total": 0, "redis_evicted_keys_total": 0, "redis_keyspace_hits_total": 1,
+	}); err != nil {
+		t.Error(err)
+	}
+	if err := checkMetrics(page, map[string]float64{"redis_commands_total": 10}, "set"); err != nil {
+		t.Error(err)
+	}
+	if got := mustFind(t, page, "holdfast_election_timeout_seconds"); got != master.cfg.ElectionTimeout.Seconds() {
+		t.Errorf("the election timeout is %v s", got)
+	}
+	if used, data := mustFind(t, page, "redis_memory_used_bytes"), mustFind(t, page, "redis_memory_used_dataset_bytes"); data <= 0 || used < data {
+		t.Errorf("the process uses %v bytes, the data %v", used, data)
+	}
+	for _, name := range []string{
+		"redis_mem_fragmentation_ratio", "redis_memory_used_rss_bytes", "redis_memory_used_peak_bytes", "redis_total_system_memory_bytes", "redis_config_maxclients", "redis_commands_latencies_usec",
+		"holdfast_raft_term", "holdfast_raft_elections_won_total", "holdfast_raft_last_index", "holdfast_raft_commit_index", "holdfast_raft_applied_index",
+		"holdfast_log_appends_total", "holdfast_log_entries_total", "holdfast_log_bytes_total", "holdfast_log_bytes_since_snapshot",
+		"holdfast_probe_rounds_total", "holdfast_probe_rounds_confirmed_total", "holdfast_fsync_seconds", "holdfast_probe_round_seconds",
+		"holdfast_proposals_total", "redis_uptime_in_seconds", "redis_net_input_bytes_total",
+		"redis_commands_duration_seconds_total", "redis_cpu_user_seconds_total", "process_open_fds",
+	} {
+		if got := mustFind(t, page, name); got <= 0 {
+			t.Errorf("%s is %v", name, got)
 		}
-		c.MustDo(t, "EXPIRE", "k0", "1000")
-		c.MustDo(t, "GET", "k0")
-		equalDigests(t, all)
-		page := master.scrape()
-		if err := checkMetrics(page, map[string]float64{
-			"redis_loading_dump_file": 0, "holdfast_settings_differ": 0, "holdfast_apply_panics_total": 0,
-			"holdfast_proposal_indoubt_total": 0, "redis_evicted_keys_total": 0, "redis_keyspace_hits_total": 1,
-		}); err != nil {
-			t.Error(err)
-		}
-		if err := checkMetrics(page, map[string]float64{"redis_commands_total": 10}, "set"); err != nil {
-			t.Error(err)
-		}
-		if got := mustFind(t, page, "holdfast_election_timeout_seconds"); got != master.cfg.ElectionTimeout.Seconds() {
-			t.Errorf("the election timeout is %v s", got)
-		}
-		if used, data := mustFind(t, page, "redis_memory_used_bytes"), mustFind(t, page, "redis_memory_used_dataset_bytes"); data <= 0 || used < data {
-			t.Errorf("the process uses %v bytes, the data %v", used, data)
-		}
-		for _, name := range []string{
-			"redis_mem_fragmentation_ratio", "redis_memory_used_rss_bytes", "redis_memory_used_peak_bytes", "redis_total_system_memory_bytes", "redis_config_maxclients", "redis_commands_latencies_usec",
-			"holdfast_raft_term", "holdfast_raft_elections_won_total", "holdfast_raft_last_index", "holdfast_raft_commit_index", "holdfast_raft_applied_index",
-			"holdfast_log_appends_total", "holdfast_log_entries_total", "holdfast_log_bytes_total", "holdfast_log_bytes_since_snapshot",
-			"holdfast_probe_rounds_total", "holdfast_probe_rounds_confirmed_total", "holdfast_fsync_seconds", "holdfast_probe_round_seconds",
-			"holdfast_proposals_total", "redis_uptime_in_seconds", "redis_net_input_bytes_total",
-			"redis_commands_duration_seconds_total", "redis_cpu_user_seconds_total", "process_open_fds",
-		} {
-			if got := mustFind(t, page, name); got <= 0 {
-				t.Errorf("%s is %v", name, got)
-			}
-		}
-		checkCurrentGauges(t, all, master)
-	})
+	}
+	checkCurrentGauges(t, all, master)
 }
 
 // checkCurrentGauges checks the gauges that fluctuate. It retries until they have the expected
@@ -242,21 +243,28 @@ func checkCurrentGauges(t testing.TB, all []*member, master *member) {
 }
 
 // The health endpoints for load balancers reflect each node's role.
-func TestHealthEndpoints(t *testing.T) {
-	t.Parallel()
-	withStableMaster(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, times...)
-		master := waitMaster(t, all...)
-		for _, m := range all {
-			for path, want := range map[string]int{"/healthz": 200, "/readyz": 200, "/leader": 503, "/nosuch": 404} {
-				if path == "/leader" && m == master {
-					want = 200
-				}
-				testkit.Eventually(t, soon, path+" of "+m.cfg.NodeID, func() error {
-					got, text := m.httpGet(path)
-					return testkit.Check(got == want, "returned %d, %s", got, text)
-				})
+func testHealthEndpoints(t *testing.T, all []*member, master *member) {
+	t.Helper()
+	for _, m := range all {
+		for path, want := range map[string]int{"/healthz": 200, "/readyz": 200, "/leader": 503, "/nosuch": 404} {
+			if path == "/leader" && m == master {
+				want = 200
 			}
+			testkit.Eventually(t, soon, path+" of "+m.cfg.NodeID, func() error {
+				got, text := m.httpGet(path)
+				return testkit.Check(got == want, "returned %d, %s", got, text)
+			})
 		}
+	}
+}
+
+func TestScrapeDoesNotWaitForAScript(t *testing.T) {
+	t.Parallel()
+	m := single(t)
+	c := m.monitor.Config()
+	c.Store.Update(1, 0, func(*store.Tx) {
+		started := c.Scripts.ScriptStarted()
+		defer c.Scripts.ScriptEnded(command.ScriptRun{Started: started})
+		m.scrape()
 	})
 }

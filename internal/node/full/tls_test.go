@@ -1,10 +1,13 @@
-package node
+package full
 
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -15,6 +18,100 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
+
+// securePorts returns directives that enable TLS on all client ports. The ports are numbered
+// consecutively from the given one.
+func securePorts(first int, certs string) []string {
+	return append(
+		authority.Directives(certs),
+		"port", "0", "tls-port", strconv.Itoa(first), "sentinel-port", "0", "sentinel-tls-port", strconv.Itoa(first+1),
+		"metrics-port", strconv.Itoa(first+2), "metrics-tls", "yes",
+	)
+}
+
+func dialTLS(t *testing.T, addr net.Addr, cfg *tls.Config) (*testkit.Client, error) {
+	t.Helper()
+	conn, err := (&tls.Dialer{Config: cfg}).DialContext(t.Context(), "tcp", addr.String())
+	if err != nil {
+		return nil, err
+	}
+	c := testkit.NewClient(conn, soon)
+	t.Cleanup(func() { _ = c.Close() })
+	return c, nil
+}
+
+func mustDialTLS(t *testing.T, addr net.Addr, cfg *tls.Config) *testkit.Client {
+	t.Helper()
+	c, err := dialTLS(t, addr, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func withoutCertificate(cfg *tls.Config) *tls.Config {
+	cfg = cfg.Clone()
+	cfg.Certificates = nil
+	return cfg
+}
+
+// A node can run with only TLS ports, which it then advertises. By default, clients need a
+// certificate but load balancer probes do not.
+func TestAllPortsWithTLS(t *testing.T) {
+	t.Parallel()
+	ca, dir := authority.New(t), t.TempDir()
+	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
+	i := single(t, securePorts(testkit.Ports(t), dir)...).node
+	known := ca.Client(t)
+	data := mustDialTLS(t, i.DataAddr(), known)
+	data.MustDo(t, "SET", "k", "v")
+	_, port, _ := net.SplitHostPort(i.DataAddr().String())
+	info := testkit.ParseInfo(string(data.MustDo(t, "INFO").Text))
+	if info["tcp_port"] != port {
+		t.Errorf("INFO reports tcp_port:%s, want %s", info["tcp_port"], port)
+	}
+	for _, name := range []string{"tls_server_cert_expires_in_seconds", "tls_ca_cert_expires_in_seconds", "tls_sentinel_server_cert_expires_in_seconds"} {
+		if left, err := strconv.Atoi(info[name]); err != nil || left < 364*24*3600 || left > 365*24*3600 {
+			t.Errorf("INFO reports %s:%s, want a year", name, info[name])
+		}
+	}
+	if got := mustDialTLS(t, i.SentinelAddr(), known).MustDo(t, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster").Strings(); strings.Join(got, ":") != i.DataAddr().String() {
+		t.Errorf("the Sentinel port reports %q, want %s", got, i.DataAddr())
+	}
+	for name, addr := range map[string]net.Addr{"data": i.DataAddr(), "sentinel": i.SentinelAddr()} {
+		// In TLS 1.3, the client finishes its handshake before it learns of the rejection.
+		if c, err := dialTLS(t, addr, withoutCertificate(known)); err == nil {
+			if _, err := c.Do("PING"); err == nil {
+				t.Errorf("%s: a client without a certificate is served", name)
+			}
+		}
+	}
+	for _, page := range []struct {
+		path string
+		cfg  *tls.Config
+		want int
+	}{
+		{"/readyz", withoutCertificate(known), http.StatusOK},
+		{"/metrics", withoutCertificate(known), http.StatusForbidden},
+		{"/", withoutCertificate(known), http.StatusForbidden},
+		{"/status.json", withoutCertificate(known), http.StatusForbidden},
+		{"/metrics", known, http.StatusOK},
+	} {
+		client := http.Client{Transport: &http.Transport{TLSClientConfig: page.cfg, DisableKeepAlives: true}}
+		got, err := client.Get("https://" + i.MetricsAddr().String() + page.path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := io.ReadAll(got.Body)
+		_ = got.Body.Close()
+		if metric := `holdfast_certificate_expiry_seconds{certificate="server",port="sentinel"} 3.`; got.StatusCode == http.StatusOK && page.path == "/metrics" && !strings.Contains(string(text), metric) {
+			t.Errorf("%s has no line %s, %v", page.path, metric, err)
+		}
+		if got.StatusCode != page.want {
+			t.Errorf("%s returned %s, want %d", page.path, got.Status, page.want)
+		}
+	}
+}
 
 // tlsPort describes a TLS port, a request to send to it, and the expected first line of the reply.
 type tlsPort struct {
@@ -29,7 +126,7 @@ func openTLSNode(t *testing.T, dir string, directives ...string) []tlsPort {
 	t.Helper()
 	first := testkit.Ports(t)
 	clusterPort := []string{"cluster-client-tls-port", strconv.Itoa(first + 3)}
-	openReady(t, Config{Directives: localConfig(t, slices.Concat(securePorts(first, dir), clusterPort, directives)...)})
+	single(t, slices.Concat(securePorts(first, dir), clusterPort, directives)...)
 	return []tlsPort{
 		{"data", first, "PING\r\n", "+PONG"},
 		{"sentinel", first + 1, "PING\r\n", "+PONG"},
@@ -95,6 +192,9 @@ func TestOpenSSLWithEveryKeyTypeVersionAndPort(t *testing.T) {
 		{"Ed25519", "ed25519", modern}, // Ed25519 requires TLS 1.2 or later
 	} {
 		t.Run(key.name, func(t *testing.T) {
+			if key.name != "P-256" {
+				testkit.SkipIfShort(t)
+			}
 			t.Parallel()
 			dir := selfSigned(t, key.newKey)
 			ports := openTLSNode(t, dir, "tls-protocols", "TLSv1 TLSv1.1 TLSv1.2 TLSv1.3")
@@ -116,36 +216,4 @@ func TestOpenSSLWithRSAKeyExchange(t *testing.T) {
 	for _, p := range openTLSNode(t, dir, "tls-ciphers", suite) {
 		p.checkWithOpenSSL(t, dir, "-tls1_2", "-cipher", suite)
 	}
-}
-
-// P7: 1,000 stalled handshakes do not delay valid clients.
-func TestStalledHandshakesDoNotDelayClients(t *testing.T) {
-	ca, dir := authority.New(t), t.TempDir()
-	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
-	known := ca.Client(t)
-	first := testkit.Ports(t)
-	i := openReady(t, Config{Directives: localConfig(t, securePorts(first, dir)...)})
-	failed := func() int64 { return i.node.sockets.failedHandshakes() }
-	// Retry, because on a very slow machine the first handshakes time out before the last one has
-	// started.
-	testkit.Retry(t, 3, func(try testing.TB) {
-		before := failed()
-		for range 1000 {
-			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", i.DataAddr().String())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer conn.Close()
-			if _, err := conn.Write([]byte{0x16}); err != nil { // the first byte of a handshake
-				t.Fatal(err)
-			}
-		}
-		start := testkit.Now()
-		mustDialTLS(t, i.DataAddr(), known).MustDo(t, "PING")
-		mustDialTLS(t, i.SentinelAddr(), known).MustDo(t, "PING")
-		t.Logf("both clients were served after %v", testkit.Now()-start)
-		if n := failed() - before; n > 0 {
-			try.Errorf("the clients were served only after %d stalled handshakes had ended", n)
-		}
-	})
 }

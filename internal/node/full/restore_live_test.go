@@ -1,4 +1,4 @@
-package node
+package full
 
 import (
 	"cmp"
@@ -25,7 +25,7 @@ type racingClient struct {
 }
 
 func (c *racingClient) ReadLog(_ context.Context, from uint64) (pitr.LogPart, error) {
-	chunk, err := c.m.node.backupFeed.ReadLog(from)
+	chunk, err := c.m.monitor.Config().Backups.(backups).ReadLog(from)
 	part := pitr.LogPart{Cluster: chunk.Cluster, Last: chunk.Last}
 	for i, e := range chunk.Entries {
 		part.Entries = append(part.Entries, backup.Entry{Index: from + uint64(i), Term: e.Term, Type: e.Type, Data: e.Data})
@@ -76,7 +76,7 @@ func liveTarget(t *testing.T, m *member, undo string) (pitr.Target, *racingClien
 		t.Fatal(err)
 	}
 	m.start()
-	m.waitRole("master")
+	waitMaster(t, m)
 	return target, client
 }
 

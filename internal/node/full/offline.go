@@ -1,4 +1,4 @@
-package node
+package full
 
 import (
 	"cmp"
@@ -9,13 +9,9 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/logstore"
-	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/node"
 	"github.com/holdfast/holdfast/internal/ops/backup"
-	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/ops/pitr"
-	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/store"
 )
 
 // Rekey re-encrypts a stopped node's files with the key in encryption-key-file, or decrypts them if
@@ -23,7 +19,7 @@ import (
 // unencrypted. Rekey returns a report for the operator.
 func Rekey(cfg *config.Config, log *slog.Logger, oldKeyFile string) (report string, err error) {
 	if cfg.Ephemeral {
-		return "", errEphemeral
+		return "", node.ErrEphemeral
 	}
 	report, err = datadir.Rekey(&datadir.Options{Dir: cfg.Dir, LogDriver: logstore.Driver{}, EncryptionKeyFile: cfg.EncryptionKeyFile, Logger: log}, oldKeyFile)
 	if err != nil {
@@ -34,7 +30,7 @@ func Rekey(cfg *config.Config, log *slog.Logger, oldKeyFile string) (report stri
 
 // Recover turns a stopped node into a single-node cluster. See [pitr.Recover].
 func Recover(cfg *config.Config, log *slog.Logger, accept string) (report string, err error) {
-	c, err := stoppedOptions(cfg, log)
+	c, err := node.DirOptions(cfg, logstore.Driver{}, log)
 	if err != nil {
 		return "", err
 	}
@@ -68,9 +64,9 @@ func Restore(
 	own := *cfg
 	// Generating an ID would write to the new directory.
 	if own.NodeID == "" && len(own.Peers) == 0 {
-		own.NodeID = cmp.Or(datadir.StoredID(t.Dir), defaultNodeID)
+		own.NodeID = cmp.Or(datadir.StoredID(t.Dir), node.DefaultID)
 	}
-	c, err := stoppedOptions(&own, log)
+	c, err := node.DirOptions(&own, logstore.Driver{}, log)
 	if err != nil {
 		return "", err
 	}
@@ -99,33 +95,8 @@ func VerifyBackup(
 
 func offline(cfg *config.Config, log *slog.Logger) (pitr.Offline, error) {
 	if cfg != nil && cfg.Ephemeral {
-		return pitr.Offline{}, errEphemeral
+		return pitr.Offline{}, node.ErrEphemeral
 	}
-	table, err := logTable()
+	table, err := node.LogTable()
 	return pitr.Offline{Config: cfg, Table: table, Log: log}, err
-}
-
-func stoppedOptions(cfg *config.Config, log *slog.Logger) (*datadir.Options, error) {
-	if cfg.Ephemeral {
-		return nil, errEphemeral
-	}
-	table, err := logTable()
-	if err != nil {
-		return nil, err
-	}
-	own := *cfg // the advertised address depends on the ID
-	if own.NodeID, err = nodeID(cfg); err != nil {
-		return nil, err
-	}
-	c := raftnode.Config{
-		NodeID: own.NodeID, Dir: cfg.Dir, Advertise: own.AdvertisedRaft(), Secret: cfg.ClusterSecret, Password: cfg.NodePassword(), Join: cfg.Join,
-		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
-		Log: raftnode.LogConfig{Driver: logstore.Driver{}, Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
-		// The FSM is used only to verify that the snapshot can be restored.
-		FSM: raftfsm.New(raftfsm.Config{Store: store.New(cfg.Databases), Lookup: table.ByName, Clock: clock.System{}, Log: log}),
-	}
-	for _, p := range cfg.Peers {
-		c.Peers = append(c.Peers, datadir.Peer(p))
-	}
-	return c.DirOptions()
 }

@@ -1,4 +1,4 @@
-package monitor
+package metrics
 
 import (
 	"math"
@@ -17,12 +17,12 @@ import (
 var metrics = []metric{
 	{"redis_up", "Always 1 while the node is responding.", gauge, func(*sample) float64 { return 1 }},
 	{"redis_uptime_in_seconds", "Seconds since the node started.", gauge, func(s *sample) float64 { return s.uptime }},
-	{"redis_start_time_seconds", "Start time of the node in seconds since the Unix epoch.", gauge, func(s *sample) float64 { return s.wall - s.uptime }},
+	{"redis_start_time_seconds", "Start time of the node in seconds since the Unix epoch.", gauge, func(s *sample) float64 { return float64(s.cfg.Clock.WallMilli())/1000 - s.uptime }},
 	{"redis_process_id", "Process ID.", gauge, func(*sample) float64 { return float64(os.Getpid()) }},
 	{"redis_cpu_sys_seconds_total", "System CPU time used by the process.", counter, func(*sample) float64 { sys, _ := cpuSeconds(); return sys }},
 	{"redis_cpu_user_seconds_total", "User CPU time used by the process.", counter, func(*sample) float64 { _, user := cpuSeconds(); return user }},
 	{"redis_loading_dump_file", "1 while the node is catching up after startup or installing a snapshot.", gauge, func(s *sample) float64 { return boolValue(s.role.Loading) }},
-	{"redis_sentinel_masters", "Number of master names served by the Sentinel port.", gauge, func(s *sample) float64 { return float64(len(s.m.cfg.Settings.Config().MasterNames)) }},
+	{"redis_sentinel_masters", "Number of master names served by the Sentinel port.", gauge, func(s *sample) float64 { return float64(len(s.cfg.Settings.Config().MasterNames)) }},
 	{"redis_expired_keys_total", "Keys removed because they expired.", counter, func(s *sample) float64 { return float64(s.fsm.Expired) }},
 	{"redis_evicted_keys_total", "Keys evicted under maxmemory-policy.", counter, func(s *sample) float64 { return float64(s.fsm.Evicted) }},
 	{"redis_connected_slaves", "Number of replicas that the master can reach.", gauge, func(s *sample) float64 { return float64(len(s.slaves())) }},
@@ -39,9 +39,9 @@ var metrics = []metric{
 	{"holdfast_voters", "Number of voting members.", gauge, func(s *sample) float64 { return float64(len(s.view.Voters)) }},
 	{"holdfast_voters_reached", "Number of voting members that this node can reach, including itself.", gauge, func(s *sample) float64 { return float64(s.votersReached()) }},
 	{"holdfast_master_known", "1 while this node knows which node is the master.", gauge, func(s *sample) float64 { return boolValue(s.view.Leader != "") }},
-	{"holdfast_announced_local", "1 if this node advertises a local address that remote clients cannot reach.", gauge, func(s *sample) float64 { return boolValue(s.m.cfg.Advertiser.Unreachable()) }},
+	{"holdfast_announced_local", "1 if this node advertises a local address that remote clients cannot reach.", gauge, func(s *sample) float64 { return boolValue(s.cfg.Advertiser.Unreachable()) }},
 	{"holdfast_settings_differ", "1 if a setting that should match on all nodes, such as a password, differs on a peer, or if the cluster's settings override this node's configuration.", gauge, func(s *sample) float64 {
-		return boolValue(s.m.cfg.SettingsCheck.Overridden() || len(s.m.cfg.SettingsCheck.Mismatched()) > 0)
+		return boolValue(s.cfg.SettingsCheck.Overridden() || len(s.cfg.SettingsCheck.Mismatched()) > 0)
 	}},
 	{"holdfast_clock_skew_seconds", "This node's wall clock minus cluster time; 0 until cluster time is known.", gauge, func(s *sample) float64 { return s.skew() }},
 	{"holdfast_clock_agreement", "1 while the wall clocks of a majority of voters agree to within one second. Otherwise, cluster time is not synchronized with the wall clocks.", gauge, func(s *sample) float64 { return boolValue(s.steering.Agreed) }},
@@ -50,11 +50,11 @@ var metrics = []metric{
 
 	{"holdfast_standby_behind_seconds", "Replication lag behind the primary cluster or the source of a live import; -1 during a full sync, and 0 if this cluster is not replicating.", gauge, func(s *sample) float64 { return s.standbyLag() }},
 	{"holdfast_fenced", "1 while this cluster is fenced or is rolling back to Redis, and so rejects reads and writes.", gauge, func(s *sample) float64 { return boolValue(s.fenced()) }},
-	{"holdfast_peer_problem", "1 while an import or a standby pair needs attention: the peer is unreachable, rejects the login or is not fenced yet, or replication has halted. Only the master detects all of these.", gauge, func(s *sample) float64 { return boolValue(s.m.primacy().HasProblem()) }},
+	{"holdfast_peer_problem", "1 while an import or a standby pair needs attention: the peer is unreachable, rejects the login or is not fenced yet, or replication has halted. Only the master detects all of these.", gauge, func(s *sample) float64 { return boolValue(s.m.Primacy().HasProblem()) }},
 	{"holdfast_preflight_findings", "Number of preflight findings that block a cutover or promotion.", gauge, func(s *sample) float64 { return s.findings() }},
 
 	{"holdfast_raft_term", "Current Raft term of this node.", gauge, func(s *sample) float64 { return float64(s.raft.Term) }},
-	{"holdfast_election_timeout_seconds", "Configured election-timeout.", gauge, func(s *sample) float64 { return s.m.cfg.Settings.Config().ElectionTimeout.Seconds() }},
+	{"holdfast_election_timeout_seconds", "Configured election-timeout.", gauge, func(s *sample) float64 { return s.cfg.Settings.Config().ElectionTimeout.Seconds() }},
 	{"holdfast_raft_last_index", "Index of the last entry in this node's log.", gauge, func(s *sample) float64 { return float64(s.raft.LastIndex) }},
 	{"holdfast_raft_commit_index", "Highest log index that this node knows to be committed.", gauge, func(s *sample) float64 { return float64(s.raft.CommitIndex) }},
 	{"holdfast_raft_applied_index", "Highest log index that Raft has passed to the state machine.", gauge, func(s *sample) float64 { return float64(s.raft.AppliedIndex) }},
@@ -72,10 +72,10 @@ var metrics = []metric{
 	{"holdfast_disk_low", "1 while this node is low on disk space.", gauge, func(s *sample) float64 { return boolValue(s.raft.Disk.Low) }},
 	{"holdfast_disk_reserve", "1 while this node has disk space reserved for emergencies; 0 if it had to release that space.", gauge, func(s *sample) float64 { return boolValue(s.raft.Disk.Reserve) }},
 	{"holdfast_writes_refused", "1 while this master is rejecting writes because disk space is low.", gauge, func(s *sample) float64 { return boolValue(s.role.DiskLow) }},
-	{"holdfast_memory_limit_bytes", "Memory limit of the process (memory-limit), or 0 if there is none.", gauge, func(s *sample) float64 { return float64(s.m.cfg.Memory.Limit()) }},
-	{"holdfast_memory_short", "1 while this node is close to memory-limit.", gauge, func(s *sample) float64 { return boolValue(s.m.cfg.Store.AboveCeiling()) }},
+	{"holdfast_memory_limit_bytes", "Memory limit of the process (memory-limit), or 0 if there is none.", gauge, func(s *sample) float64 { return float64(s.cfg.Memory.Limit()) }},
+	{"holdfast_memory_short", "1 while this node is close to memory-limit.", gauge, func(s *sample) float64 { return boolValue(s.cfg.Store.AboveCeiling()) }},
 	{"holdfast_data_refused", "1 while this master is rejecting writes that add data, because maxmemory has been reached or because the master or too many peers are low on memory.", gauge, func(s *sample) float64 {
-		return boolValue(s.role.Master && s.m.cfg.Memory.Refusal() != nil)
+		return boolValue(s.role.Master && s.cfg.Memory.Refusal() != nil)
 	}},
 	{"holdfast_probe_rounds_total", "Leadership checks (probe rounds) started by this node.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Started) }},
 	{"holdfast_probe_rounds_confirmed_total", "Leadership checks (probe rounds) that succeeded.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Confirmed) }},
@@ -88,21 +88,21 @@ var metrics = []metric{
 	{"holdfast_snapshots_total", "Snapshots taken by this node.", counter, func(s *sample) float64 { return float64(s.raft.Snapshots.Created) }},
 	{"holdfast_snapshot_errors_total", "Snapshots that failed on this node.", counter, func(s *sample) float64 { return float64(s.raft.Snapshots.Failed) }},
 
-	{"holdfast_apply_level", "The cluster's apply level (the version of command behavior in effect), as seen by this node.", gauge, func(s *sample) float64 { return float64(s.m.cfg.FSM.Level()) }},
-	{"holdfast_apply_level_spoken", "Highest apply level (version of command behavior) that this node supports. The cluster moves to a new level once all nodes support it.", gauge, func(s *sample) float64 { return float64(s.m.cfg.Members.Self().Level) }},
+	{"holdfast_apply_level", "The cluster's apply level (the version of command behavior in effect), as seen by this node.", gauge, func(s *sample) float64 { return float64(s.cfg.FSM.Level()) }},
+	{"holdfast_apply_level_spoken", "Highest apply level (version of command behavior) that this node supports. The cluster moves to a new level once all nodes support it.", gauge, func(s *sample) float64 { return float64(s.cfg.Members.Self().Level) }},
 	{"holdfast_entries_applied_total", "Log entries applied since startup.", counter, func(s *sample) float64 { return float64(s.fsm.Entries) }},
 	{"holdfast_commands_applied_total", "Commands applied since startup, including those in transactions.", counter, func(s *sample) float64 { return float64(s.fsm.Commands) }},
 	{"holdfast_riding_reads_total", "Read commands executed while this node applied a log entry, without being written to the log.", counter, func(s *sample) float64 { return float64(s.fsm.Reads) }},
 	{"holdfast_apply_panics_total", "Commands that panicked and were rolled back. Any nonzero value indicates a bug.", counter, func(s *sample) float64 { return float64(s.fsm.Panics) }},
-	{"holdfast_script_time_aborts_total", "Scripts aborted for exceeding script-time-limit or the per-command cost limit. Replicated scripts are counted on the master, and read-only scripts on the node that ran them.", counter, func(s *sample) float64 { return float64(s.m.cfg.Scripts.TimeAborts()) }},
-	{"holdfast_script_memory_aborts_total", "Scripts aborted for exceeding script-memory-limit. Replicated scripts are counted on the master, and read-only scripts on the node that ran them.", counter, func(s *sample) float64 { return float64(s.m.cfg.Scripts.MemoryAborts()) }},
+	{"holdfast_script_time_aborts_total", "Scripts aborted for exceeding script-time-limit or the per-command cost limit. Replicated scripts are counted on the master, and read-only scripts on the node that ran them.", counter, func(s *sample) float64 { return float64(s.cfg.Scripts.TimeAborts()) }},
+	{"holdfast_script_memory_aborts_total", "Scripts aborted for exceeding script-memory-limit. Replicated scripts are counted on the master, and read-only scripts on the node that ran them.", counter, func(s *sample) float64 { return float64(s.cfg.Scripts.MemoryAborts()) }},
 	{"holdfast_digest_checkpoints_total", "Digests (hashes of the data) that this node has computed for consistency checks.", counter, func(s *sample) float64 { return float64(s.digests.Checkpoints) }},
 	{"holdfast_digest_checkpoint_index", "Log index at which this node last computed a digest of its data.", gauge, func(s *sample) float64 { return float64(s.digests.Index) }},
 	{"holdfast_digest_agreed_index", "Log index of the last checkpoint at which this node's digest matched the majority.", gauge, func(s *sample) float64 { return float64(s.digests.Agreed) }},
 	{"holdfast_digest_differs", "1 if any node had a different digest at the last compared checkpoint, which indicates data corruption.", gauge, func(s *sample) float64 { return boolValue(s.digests.Differs) }},
 	{"holdfast_digest_seconds", "Duration of the last digest computation.", gauge, func(s *sample) float64 { return s.digests.Took.Seconds() }},
-	{"holdfast_handovers_total", "Handovers (planned failovers) completed by this node.", counter, func(s *sample) float64 { return float64(s.m.servers.Handovers.Completed()) }},
-	{"holdfast_handovers_failed_total", "Handovers (planned failovers) from this node that failed.", counter, func(s *sample) float64 { return float64(s.m.servers.Handovers.Failed()) }},
+	{"holdfast_handovers_total", "Handovers (planned failovers) completed by this node.", counter, func(s *sample) float64 { return float64(s.cfg.Handovers.Completed()) }},
+	{"holdfast_handovers_failed_total", "Handovers (planned failovers) from this node that failed.", counter, func(s *sample) float64 { return float64(s.cfg.Handovers.Failed()) }},
 	{"holdfast_forwarded_batches_total", "Batches of commands forwarded to the master.", counter, func(s *sample) float64 { return float64(s.relay.Forwarded) }},
 	{"holdfast_forward_retries_total", "Forwarding attempts rejected because the target was not the master.", counter, func(s *sample) float64 { return float64(s.relay.Retries) }},
 	{"holdfast_proposals_total", "Entries proposed to Raft.", counter, func(s *sample) float64 { return float64(s.proposer.Entries) }},
@@ -114,7 +114,7 @@ var metrics = []metric{
 	{"holdfast_proposal_queue", "Command batches waiting to be proposed to Raft.", gauge, func(s *sample) float64 { return float64(s.proposer.Queued) }},
 	{"holdfast_proposals_in_flight", "Proposed entries that are not committed yet.", gauge, func(s *sample) float64 { return float64(s.proposer.InFlight) }},
 	{"holdfast_ticks_total", "Log entries proposed to remove expired keys.", counter, func(s *sample) float64 { return float64(s.proposer.Ticks) }},
-	{"holdfast_tls_handshakes_failed_total", "Failed TLS handshakes on the data and Sentinel ports.", counter, func(s *sample) float64 { return float64(s.m.cfg.FailedHandshakes()) }},
+	{"holdfast_tls_handshakes_failed_total", "Failed TLS handshakes on the data and Sentinel ports.", counter, func(s *sample) float64 { return float64(s.cfg.FailedHandshakes()) }},
 	{"holdfast_sentinel_connected_clients", "Clients connected to the Sentinel port.", gauge, func(s *sample) float64 { return float64(s.sentinel.Connected) }},
 	{"holdfast_sentinel_pubsub_clients", "Sentinel port clients with subscriptions.", gauge, func(s *sample) float64 { return float64(s.sentinel.PubSub) }},
 	{"holdfast_sentinel_commands_total", "Commands executed on the Sentinel port.", counter, func(s *sample) float64 { return float64(s.sentinel.Commands) }},
@@ -125,33 +125,36 @@ var families = []family{
 	{"redis_instance_info", "Information about the node; always 1.", []string{
 		"role", "redis_version", "redis_mode", "maxmemory_policy", "tcp_port", "run_id", "holdfast_version", "node_id", "cluster_id",
 	}, func(s *sample, send func(float64, ...string)) {
-		c := s.m.cfg.Settings.Config()
-		send(1, roleName(s.role.Master && s.m.cfg.Store.Primacy().Writable()), command.RedisVersion, "standalone", c.MaxMemoryPolicy, strconv.Itoa(c.Port),
-			s.m.cfg.Members.Self().RunID, s.m.cfg.Members.Self().Version, s.view.Self, s.view.Cluster)
+		c := s.cfg.Settings.Config()
+		send(1, roleName(s.role.Master && s.cfg.Store.Primacy().Writable()), command.RedisVersion, "standalone", c.MaxMemoryPolicy, strconv.Itoa(c.Port),
+			s.cfg.Members.Self().RunID, s.cfg.Members.Self().Version, s.view.Self, s.view.Cluster)
 	}},
 	{"holdfast_backup_restorable_timestamp_seconds", "Newest instant that the backups can restore, in seconds since the Unix epoch; 0 if none is known. Present only on the master, and only if backup-to is set.", nil, func(s *sample, send func(float64, ...string)) {
-		if b, known := s.m.cfg.Backups.Status(); known {
+		if b, known := s.m.BackupStatus(); known {
 			send(float64(b.Restorable) / 1000)
 		}
 	}},
 	{"holdfast_backup_age_seconds", "Seconds since the restorable backup was last up to date; +Inf if no restorable backup is known. Present only on the master, and only if backup-to is set.", nil, func(s *sample, send func(float64, ...string)) {
-		switch b, known := s.m.cfg.Backups.Status(); {
-		case b.Restorable != 0:
-			send(b.Age.Seconds())
+		switch b, known := s.m.BackupStatus(); {
+		case known && b.Restorable != 0:
+			send(float64(b.AgeMillis) / 1000)
 		case known:
 			send(math.Inf(1))
 		}
 	}},
 	{"holdfast_backup_alarm", "1 if the last attempt to save failed (failing), the location holds a different history of this cluster (conflict), or files were lost within the last hour (damaged). Present only on the master, and only if backup-to is set.", []string{"reason"}, func(s *sample, send func(float64, ...string)) {
-		if b, known := s.m.cfg.Backups.Status(); known {
+		if b, known := s.m.BackupStatus(); known {
 			send(boolValue(b.Failing), "failing")
 			send(boolValue(b.Conflict), "conflict")
 			send(boolValue(b.Damaged), "damaged")
 		}
 	}},
 	{"holdfast_backup_gap_seconds", "Length of the last gap in the backups if it ended within the last day, otherwise 0. Present only on the master, and only if backup-to is set.", nil, func(s *sample, send func(float64, ...string)) {
-		if b, known := s.m.cfg.Backups.Status(); known {
+		switch b, known := s.m.BackupStatus(); {
+		case known && b.Gap != nil:
 			send(float64(b.Gap.To-b.Gap.From) / 1000)
+		case known:
+			send(0)
 		}
 	}},
 	{"redis_db_keys", "Number of keys, by database.", []string{"db"}, func(s *sample, send func(float64, ...string)) {
@@ -213,7 +216,7 @@ var families = []family{
 	masterGauge("redis_sentinel_master_sentinels", "Number of Sentinels that monitor the master.", func(m *sentinelapi.Summary) int { return m.Sentinels }),
 	masterGauge("redis_sentinel_master_ok_sentinels", "Number of Sentinels that are not down.", func(m *sentinelapi.Summary) int { return m.UsableSentinels }),
 	{"holdfast_certificate_expiry_seconds", "Seconds until a certificate expires; negative once it has expired. For CA certificates, the earliest expiry is reported.", []string{"port", "certificate"}, func(s *sample, send func(float64, ...string)) {
-		for port, k := range s.m.cfg.Certs.All() {
+		for port, k := range s.cfg.Certs.All() {
 			for _, e := range k.Expiries() {
 				send(e.Left.Seconds(), port, e.Kind)
 			}
@@ -241,8 +244,8 @@ var families = []family{
 		}
 	}},
 	{"holdfast_peer_clock_skew_seconds", "A peer's wall clock minus cluster time, accurate to half the round-trip time.", []string{"peer"}, func(s *sample, send func(float64, ...string)) {
-		for _, skew := range s.m.cfg.WallClocks.Skews() {
-			if skew.ID != s.m.cfg.Members.Self().ID {
+		for _, skew := range s.cfg.WallClocks.Skews() {
+			if skew.ID != s.cfg.Members.Self().ID {
 				send(skew.Ahead.Seconds(), skew.ID)
 			}
 		}
@@ -281,8 +284,8 @@ func masterGauge(name, help string, value func(m *sentinelapi.Summary) int) fami
 }
 
 func (s *sample) masters(show func(name string, m *sentinelapi.Summary)) {
-	onlyTLS := s.m.cfg.Settings.Config().Port == 0
-	v := s.m.cfg.Discovery.Describe(&s.view)
+	onlyTLS := s.cfg.Settings.Config().Port == 0
+	v := s.cfg.Discovery.Describe(&s.view)
 	v = v.ForClient(onlyTLS)
 	for _, name := range v.Names {
 		named := v.For(name)
@@ -305,7 +308,7 @@ func (s *sample) slaves() (up []topology.ReplicaState) {
 	if !s.role.Master {
 		return nil
 	}
-	for _, r := range s.m.cfg.Replication.Replicas() {
+	for _, r := range s.cfg.Replication.Replicas() {
 		if r.Up {
 			up = append(up, r)
 		}

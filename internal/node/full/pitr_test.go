@@ -1,4 +1,4 @@
-package node
+package full
 
 import (
 	"bytes"
@@ -33,13 +33,6 @@ func (m *member) markTime() time.Time {
 	at := now() + 1
 	testkit.Eventually(m.tb, soon, "time passes", func() error { return testkit.Check(now() > at+1, "not yet") })
 	return time.UnixMilli(at)
-}
-
-func (m *member) must(args ...string) {
-	m.tb.Helper()
-	if _, err := m.do(args...); err != nil {
-		m.tb.Fatalf("%s: %v", args[0], err)
-	}
 }
 
 // listFiles returns the names, sizes and modification times of all files under dir.
@@ -149,7 +142,7 @@ func TestPointInTimeRecovery(t *testing.T) {
 				t.Error(err)
 			}
 			again.start()
-			again.waitRole("master")
+			waitMaster(t, again)
 			for _, c := range []struct{ cmd, want string }{{"DBSIZE", "3"}, {"GET sess:1", "ann"}, {"HGET sess:2 user", "bob"}, {"LINDEX list 1", "b"}, {"SET more v", "OK"}, {"FCALL f 0", "called"}, {"SWAPDB 0 3", "OK"}, {"LINDEX elsewhere 1", "b"}} {
 				if r, err := again.do(strings.Fields(c.cmd)...); err != nil || strings.Trim(r.String(), `:+$"`) != c.want {
 					t.Errorf("%s: got %v, %v, want %s", c.cmd, r, err, c.want)
@@ -208,7 +201,7 @@ func TestRestoreLatestFromDataDirectory(t *testing.T) {
 		t.Fatalf("%v\n%s", err, report)
 	}
 	m.start()
-	m.waitRole("master")
+	waitMaster(t, m)
 	if after, err := m.do("PEXPIRETIME", "short"); err != nil || after.Int() <= before.Int() {
 		t.Errorf("the expire time changed from %v to %v, %v", before, after, err)
 	}

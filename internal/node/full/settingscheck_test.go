@@ -1,4 +1,4 @@
-package node
+package full
 
 import (
 	"errors"
@@ -28,7 +28,7 @@ func TestPasswordMismatchIsReported(t *testing.T) {
 	}
 	change(all[0])
 	everywhere(1, "setting=sentinel-requirepass nodes=")
-	if got := all[1].info()["settings_differ_between_nodes"]; got != "sentinel-requirepass" {
+	if got := testkit.ParseInfo(string(all[1].dial().MustDo(t, "INFO").Text))["settings_differ_between_nodes"]; got != "sentinel-requirepass" {
 		t.Errorf("settings_differ_between_nodes = %q", got)
 	}
 	change(all[1])

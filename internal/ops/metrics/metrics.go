@@ -1,4 +1,5 @@
-package monitor
+// Package metrics exports the state of a node to Prometheus.
+package metrics
 
 import (
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
@@ -21,7 +23,8 @@ import (
 
 // sample holds the values for one scrape.
 type sample struct {
-	m        *Monitor
+	m        *monitor.Monitor
+	cfg      *monitor.Config
 	role     topology.Role
 	view     raftnode.View
 	raft     raftnode.Stats
@@ -32,44 +35,44 @@ type sample struct {
 	sentinel activity.Stats
 	saves    nodeapi.SaveStatus
 	uptime   float64 // seconds
-	wall     float64 // Unix time in seconds
 	steering raftfsm.Steering
 	digests  digestcheck.Stats
 	relay    forward.RelayStats
 }
 
-func (m *Monitor) sample() *sample {
+func newSample(m *monitor.Monitor) *sample {
+	cfg := m.Config()
 	return &sample{
 		m:        m,
-		role:     m.cfg.Roles.Role(),
-		view:     m.cfg.Raft.View(),
-		raft:     m.cfg.Raft.Stats(),
-		fsm:      m.cfg.FSM.Stats(),
-		applied:  m.cfg.FSM.Applied(),
-		proposer: m.cfg.Proposer.Stats(),
-		store:    m.storeStats().stats,
-		sentinel: m.servers.Sentinel.Stats(),
-		saves:    m.cfg.Saves(),
-		uptime:   (m.cfg.Clock.Boot() - m.cfg.Started).Seconds(),
-		wall:     float64(m.cfg.Clock.WallMilli()) / 1000,
-		steering: m.cfg.FSM.Steering(),
-		digests:  m.cfg.Digests.Stats(),
-		relay:    m.cfg.Relay.Stats(),
+		cfg:      cfg,
+		role:     cfg.Roles.Role(),
+		view:     cfg.Raft.View(),
+		raft:     cfg.Raft.Stats(),
+		fsm:      cfg.FSM.Stats(),
+		applied:  cfg.FSM.Applied(),
+		proposer: cfg.Proposer.Stats(),
+		store:    m.StoreStats(),
+		sentinel: cfg.Sentinel.Stats(),
+		saves:    cfg.Saves(),
+		uptime:   (cfg.Clock.Boot() - cfg.Started).Seconds(),
+		steering: cfg.FSM.Steering(),
+		digests:  cfg.Digests.Stats(),
+		relay:    cfg.Relay.Stats(),
 	}
 }
 
 func (s *sample) skew() float64 {
-	if !s.m.cfg.FSM.TimeKnown() {
+	if !s.cfg.FSM.TimeKnown() {
 		return 0
 	}
-	return (clock.WallMinusBoot(s.m.cfg.Clock) - s.m.cfg.FSM.ClusterClock()).Seconds()
+	return (clock.WallMinusBoot(s.cfg.Clock) - s.cfg.FSM.ClusterClock()).Seconds()
 }
 
 func (s *sample) standbyLag() float64 {
-	switch p := s.m.primacy(); {
+	switch p := s.m.Primacy(); {
 	case p != nil && p.Behind != nil:
 		return float64(*p.Behind) / 1000
-	case s.m.cfg.Store.Primacy().Replicating():
+	case s.cfg.Store.Primacy().Replicating():
 		return -1
 	default:
 		return 0
@@ -77,12 +80,12 @@ func (s *sample) standbyLag() float64 {
 }
 
 func (s *sample) fenced() bool {
-	state := s.m.cfg.Store.Primacy()
+	state := s.cfg.Store.Primacy()
 	return !state.Writable() && !state.Replicating()
 }
 
 func (s *sample) findings() float64 {
-	if p := s.m.primacy(); p != nil {
+	if p := s.m.Primacy(); p != nil {
 		return float64(len(p.Findings))
 	}
 	return 0
@@ -108,14 +111,14 @@ const (
 )
 
 type collector struct {
-	monitor *Monitor
+	monitor *monitor.Monitor
 	// Descriptors for the package-level metrics and families lists, one per element.
 	metrics, families []*prometheus.Desc
 }
 
 var _ prometheus.Collector = (*collector)(nil)
 
-func newCollector(m *Monitor) *collector {
+func newCollector(m *monitor.Monitor) *collector {
 	c := &collector{monitor: m}
 	for i := range metrics {
 		c.metrics = append(c.metrics, prometheus.NewDesc(metrics[i].name, metrics[i].help, nil, nil))
@@ -134,7 +137,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 }
 
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	s := c.monitor.sample()
+	s := newSample(c.monitor)
 	for i := range metrics {
 		m := &metrics[i]
 		ch <- prometheus.MustNewConstMetric(c.metrics[i], m.kind, m.value(s))
@@ -151,23 +154,24 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 }
 
 // Registry returns a new Prometheus registry with all of the node's metrics.
-func (m *Monitor) Registry() *prometheus.Registry {
+func Registry(m *monitor.Monitor, t Timings) *prometheus.Registry {
 	r := prometheus.NewRegistry()
-	r.MustRegister(m.cfg.Timings.collectors()...)
+	r.MustRegister(t.collectors()...)
 	r.MustRegister(
 		newCollector(m),
-		exporter.New(m.servers.Data.Reporter()),
+		exporter.New(m.Config().Data.Reporter()),
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
 	return r
 }
 
-// Describe sends the descriptors of the metrics that this package defines. It does not require a
-// running node.
+// Describe sends the descriptors of all metrics except those of the Go runtime and the process. It
+// does not require a running node.
 func Describe(ch chan<- *prometheus.Desc) {
 	newCollector(nil).Describe(ch)
-	for _, c := range NewTimings(nil).collectors() {
+	exporter.New(nil).Describe(ch)
+	for _, c := range NewTimings().collectors() {
 		c.Describe(ch)
 	}
 }

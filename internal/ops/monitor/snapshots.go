@@ -1,4 +1,4 @@
-package pitr
+package monitor
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package node
+package full
 
 import (
 	"bytes"
@@ -77,7 +77,7 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 	for run := range 3 {
 		if run > 0 {
 			m.start()
-			m.waitRole("master")
+			waitMaster(t, m)
 			m.must("SAVE")
 		}
 		for range 7 {
@@ -117,11 +117,11 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 	}
 	again.cfg.Backup.Retention = time.Millisecond
 	again.start()
-	again.waitRole("master")
+	waitMaster(t, again)
 	if r, err := again.do("DBSIZE"); err != nil || r.Int() != int64(len(last.keys)) {
 		t.Errorf("the restored node has %v keys, %v, want %d", r, err, len(last.keys))
 	}
-	if _, err := backup.Prune(t.Context(), s, again.node.raft.View().Cluster, again.cfg.Backup.Retention); err != nil {
+	if _, err := backup.Prune(t.Context(), s, again.monitor.Config().Raft.View().Cluster, again.cfg.Backup.Retention); err != nil {
 		t.Error(err)
 	}
 	if _, now := listBackups(t, target); !reflect.DeepEqual(now, all) {

@@ -1,0 +1,90 @@
+package node
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/holdfast/holdfast/internal/frontend/listen"
+	"github.com/holdfast/holdfast/internal/ha/discovery"
+	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ha/users"
+	"github.com/holdfast/holdfast/internal/migrate/importer"
+	"github.com/holdfast/holdfast/internal/ops/limits"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+)
+
+// services adds to replica the components that client commands rely on.
+type services struct {
+	*replica
+
+	users     *users.Manager
+	importer  *importer.Importer
+	backups   Backups        // nil without Extensions.Backups
+	relay     *forward.Relay // routes client commands to the master's Proposer
+	sockets   *sockets
+	hub       *pubsub.Hub // Pub/Sub on the Sentinel port
+	options   *discovery.Options
+	events    *discovery.Events
+	discovery *discovery.Source
+
+	files int // number of file descriptors available for clients
+	// The data port's current client limit. It is stored so that a warning is logged only when it
+	// changes.
+	clients atomic.Int64
+}
+
+// openServices also opens the client listeners, whose ports the services advertise.
+func openServices(r *replica, cfg *Config, later *Node) (*services, error) {
+	for _, warning := range users.Warnings(r.settings.Config()) {
+		r.log.Warn(warning)
+	}
+	relay, err := r.openRelay(later)
+	if err != nil {
+		return nil, err
+	}
+	sockets := &sockets{supplied: cfg.listeners()}
+	if err = sockets.listen(r.base, cfg); err == nil {
+		err = r.advertiser.Open(r.version, r.raft.AdvertisedAddr)
+	}
+	if err != nil {
+		listen.Close(sockets.all())
+		return nil, err
+	}
+	var backups Backups
+	if build := cfg.Extensions.Backups; build != nil {
+		backups = build(&BackupConfig{
+			Settings: r.settings, Clock: r.clock, Raft: r.raft, FSM: r.fsm, Table: r.table,
+			Skipped: r.crashLoop.Skipped, IsMaster: r.roles.IsMaster, Version: r.version, Log: r.log,
+		})
+	}
+	hub := pubsub.NewHub(hubLimits(r.settings.Config()))
+	options := discovery.NewOptions(r.settings, hub)
+	return &services{
+		replica: r, backups: backups, relay: relay, sockets: sockets, hub: hub, options: options, files: limits.ClientFiles(),
+		users: users.New(users.Config{
+			Configured: r.configuredUsers, Settings: r.settings, Table: r.table, Store: r.state, FSM: r.fsm,
+			Proposer: r.proposer, Timeouts: &r.scripts.Timeouts, Log: r.log,
+			Loading: func() bool { return r.roles.Role().Loading },
+			CallMaster: func(ctx context.Context, args []string) (uint64, error) {
+				return later.callMaster(ctx, append([]string{requestUsers}, args...)...)
+			},
+		}),
+		importer: importer.New(importer.Config{
+			Store: r.state, Table: r.table, Settings: r.settings, Memory: r.memory,
+			Cluster: importerHost{later}, Log: importerHost{later}, Server: r.importSource,
+			Streams: r.upstream.Status, System: r.members.System, Clock: r.clock, Logger: r.log,
+		}),
+		events: discovery.NewEvents(r.settings, r.members, hub, r.clock),
+		discovery: discovery.NewSource(discovery.Config{
+			Settings: r.settings, Clock: r.clock, Members: r.members, Options: options, Raft: r.raft,
+			State: r.roles.State, Applied: r.fsm.Applied, Primacy: r.state.Primacy,
+			Failover: func() error { return later.handovers.SentinelFailover() },
+		}),
+	}, nil
+}
+
+// close releases the listeners and the replica. All components must have stopped.
+func (s *services) close() error {
+	listen.Close(s.sockets.all())
+	return s.replica.close()
+}
