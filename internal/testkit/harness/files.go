@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/testkit"
@@ -41,6 +42,8 @@ func WriteExecutable(t testing.TB, path string, content []byte) {
 	if err := os.MkdirAll(filepath.Dir(path), mode); err != nil {
 		t.Fatal(err)
 	}
+	syscall.ForkLock.RLock() // a concurrent fork could keep the file open, making exec fail
+	defer syscall.ForkLock.RUnlock()
 	if err := os.WriteFile(path, content, mode); err != nil {
 		t.Fatal(err)
 	}
