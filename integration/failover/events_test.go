@@ -16,19 +16,15 @@ import (
 type recorder struct {
 	node *testkit.Node
 	mu   sync.Mutex
-	seen []event
+	seen []string // channel and payload
 	err  error
 }
 
-// event is a message and the time it was received.
-type event struct {
-	text string // channel and payload
-	at   time.Duration
-}
-
-// record subscribes to all channels of a node's Sentinel port.
-func record(t testing.TB, n *testkit.Node) *recorder {
+// record subscribes to all channels of a node's Sentinel port, once the node has applied the log
+// entries that earlier events came from.
+func record(t testing.TB, c *testkit.Cluster, n *testkit.Node) *recorder {
 	t.Helper()
+	harness.WaitEqualInfo(t, c, "raft_applied_index")
 	client := testkit.MustDial(t, n.SentinelAddr())
 	client.MustDo(t, "PSUBSCRIBE", "*")
 	r := &recorder{node: n}
@@ -36,14 +32,13 @@ func record(t testing.TB, n *testkit.Node) *recorder {
 	wg.Go(func() {
 		for {
 			m, err := client.ReadWithin(time.Hour)
-			now := testkit.Now()
 			r.mu.Lock()
 			if err != nil || len(m.Elems) != 4 {
 				r.err = fmt.Errorf("%v: %w", m, err)
 				r.mu.Unlock()
 				return
 			}
-			r.seen = append(r.seen, event{string(m.Elems[2].Text) + " " + string(m.Elems[3].Text), now})
+			r.seen = append(r.seen, string(m.Elems[2].Text)+" "+string(m.Elems[3].Text))
 			r.mu.Unlock()
 		}
 	})
@@ -55,11 +50,7 @@ func record(t testing.TB, n *testkit.Node) *recorder {
 func (r *recorder) from(skip int) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var list []string
-	for _, e := range r.seen[skip:] {
-		list = append(list, e.text)
-	}
-	return list
+	return slices.Clone(r.seen[skip:])
 }
 
 // readErr returns the error that stopped the recording, if any.
@@ -139,18 +130,14 @@ func sentinelName(t testing.TB, n, master *testkit.Node) string {
 
 // P3, P8: every node publishes the same events in the same order, with Sentinel's channel names and
 // payloads. The test covers a replica restart, a master crash and restart, a handover, and a node
-// joining and leaving. A half-second stall or an unexpected election causes extra events, so the
-// test may need several attempts.
+// joining and leaving.
 func TestSentinelEvents(t *testing.T) {
-	testkit.Retry(t, harness.Pick(5, 2), checkSentinelEvents)
-}
-
-func checkSentinelEvents(t testing.TB) {
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitMaster(harness.Timeout)
 	m, r, x := c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
-	harness.WaitHealthRecord(t)
-	onM, onX := record(t, m), record(t, x)
+	waitHealthRecord(t, c, m)
+	onM, onX := record(t, c, m), record(t, c, x)
 
 	before := marks(onM, onX)
 	rs := sentinelName(t, r, m)
@@ -165,7 +152,7 @@ func checkSentinelEvents(t testing.TB) {
 	testkit.Eventually(t, harness.Timeout, "the master logs the failure and the recovery", func() error {
 		return testkit.Check(m.LogContains("level=WARN", r.ID+" is unreachable") && m.LogContains("level=INFO", r.ID+" is reachable again"), "log: %s", m.Tail(500))
 	})
-	onR := record(t, r)
+	onR := record(t, c, r)
 
 	before = marks(onX, onR)
 	ms := sentinelName(t, m, m)
@@ -186,8 +173,18 @@ func checkSentinelEvents(t testing.TB) {
 		"+convert-to-slave " + slave(m, n), "+role-change " + slave(m, n) + " new reported role is slave",
 	})
 	c.WaitHealthy(harness.Timeout)
-	onM = record(t, m)
+	onM = record(t, c, m)
 	checkMembershipEvents(t, c, checkHandoverEvents(t, c, n, onM, onR, onX), onM, onR, onX)
+}
+
+// waitHealthRecord waits until the first master has recorded the nodes' health. No command exposes
+// that record while all nodes are up, but the master commits it right after their addresses.
+func waitHealthRecord(t testing.TB, c *testkit.Cluster, master *testkit.Node) {
+	t.Helper()
+	testkit.Eventually(t, harness.Timeout, "the master records all addresses", func() error {
+		return testkit.Check(master.LogLines("recorded member address") >= len(c.Nodes), "log: %s", master.Tail(500))
+	})
+	harness.DoOnMaster(t, c, "SET", "k", "v")
 }
 
 // checkHandoverEvents triggers a handover, checks its events and returns the new master.

@@ -1,10 +1,12 @@
 package failover_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -21,14 +23,14 @@ func forwardFlags() []string { return []string{"--replica-mode", "forward"} }
 // and RESP3, except for commands about the node itself.
 func TestForwardedScripts(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: append(forwardFlags(), "--enable-debug-command", "yes")})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: append(forwardFlags(), "--enable-debug-command", "yes")})
 	replica := func() string { return c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%len(c.Nodes)].Addr() }
 	// Skip these scripts, because replies such as ROLE and HELLO depend on the node's role.
 	nodeSpecific := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"}
 	// Also skip the tracking scripts. A replica sends invalidations when it applies a change, which
 	// may be after the reply, and it cannot tell which client made the change.
 	nodeSpecific = append(nodeSpecific, "tracking2", "tracking3", "tracking_noloop")
-	for _, path := range differential.ScriptPaths(t) {
+	for i, path := range differential.ScriptPaths(t) {
 		s, err := script.Parse(path)
 		if err != nil {
 			t.Fatal(err)
@@ -37,7 +39,8 @@ func TestForwardedScripts(t *testing.T) {
 			continue
 		}
 		for _, proto := range []int{2, 3} {
-			if s.Proto == 0 || s.Proto == proto {
+			// With -short, the scripts that support both protocols alternate between them.
+			if s.Proto == proto || s.Proto == 0 && (!testing.Short() || proto == 2+i%2) {
 				t.Run(fmt.Sprintf("%s/%d", s.Name, proto), func(t *testing.T) {
 					differential.RunScript(t, s, replica, script.Options{Proto: proto})
 				})
@@ -71,7 +74,7 @@ func TestHandoverUnderForwardedLoad(t *testing.T) {
 			return testkit.Check(total.Load() > from+300, "%d of 300 commands", total.Load()-from)
 		})
 	}
-	defer repeatUntilStopped(t, 2*time.Millisecond, increments...)()
+	defer repeatUntilStopped(t, 5*time.Millisecond, increments...)()
 	waitProgress()
 	testkit.MustDial(t, c.Nodes[old].Addr()).MustDo(t, "FAILOVER")
 	harness.WaitNewMaster(t, c, old)
@@ -158,7 +161,7 @@ func TestForwardedWritesWithLowDisk(t *testing.T) {
 		t.Errorf("write transaction: %v, %v", replies, err)
 	}
 	harness.SetFreeSpace(t, harness.AmpleSpace, c.Nodes...)
-	testkit.Eventually(t, 15*time.Second, "writes are accepted", func() error {
+	testkit.Eventually(t, harness.Timeout, "writes are accepted", func() error {
 		_, err := r.Do("SET", "k", "v")
 		return err
 	})
@@ -203,4 +206,28 @@ func TestForwardedConfigSet(t *testing.T) {
 		_, err := r.Do("CONFIG", "SET", "proto-max-bulk-len", "3145728")
 		return testkit.Check(err != nil && strings.Contains(err.Error(), "only the master can"), "CONFIG SET: %v", err)
 	})
+}
+
+// repeatUntilStopped calls each function repeatedly in a separate goroutine until stop is called.
+// An error fails the test.
+func repeatUntilStopped(t testing.TB, pause time.Duration, calls ...func() error) (stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	for _, call := range calls {
+		wg.Go(func() {
+			for ; ctx.Err() == nil; testkit.Pause(ctx, pause) {
+				if err := call(); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	stop = func() {
+		cancel()
+		wg.Wait()
+	}
+	t.Cleanup(stop)
+	return stop
 }

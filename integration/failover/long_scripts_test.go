@@ -1,13 +1,13 @@
+//go:build linux
+
 package failover_test
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -24,11 +24,20 @@ const (
 	scriptTimeout = 5 * time.Minute
 )
 
+// In full test runs, longScript exceeds the commit timeout, which is 20 election timeouts.
+// Otherwise it exceeds only the timeouts that detect a failed node.
+var (
+	longScript      = harness.Pick(5*time.Second, 25*time.Second)
+	electionTimeout = harness.Pick(harness.StableTimeout, time.Second)
+)
+
 // scriptCluster starts a three-node cluster with forwarding replicas. It also returns the nodes,
 // master first.
 func scriptCluster(t *testing.T, args ...string) (*testkit.Cluster, []*testkit.Node) {
 	t.Helper()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: append(args, "--replica-mode", "forward")})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: append([]string{
+		"--replica-mode", "forward", "--election-timeout", electionTimeout.String(),
+	}, args...)})
 	at := c.WaitHealthy(harness.Timeout)
 	return c, []*testkit.Node{c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]}
 }
@@ -44,47 +53,28 @@ func dialForScripts(t testing.TB, n *testkit.Node) *testkit.Client {
 	return c
 }
 
-// spinFor calls run with increasing loop counts for spinScript until one call takes at least d. The
-// count is extrapolated from the shorter calls, so machine speed does not matter.
-func spinFor(t *testing.T, d time.Duration, run func(loops string)) {
+// cpuTime returns the CPU time that n has used.
+func cpuTime(t testing.TB, n *testkit.Node) time.Duration {
 	t.Helper()
-	for loops := 1e6; ; {
-		start := testkit.Now()
-		run(strconv.Itoa(int(loops)))
-		switch took := testkit.Now() - start; {
-		case took >= d:
-			t.Logf("%.0f loops took %v", loops, took)
-			return
-		case took < 500*time.Millisecond:
-			loops *= 2
-		default:
-			loops *= 1.3 * float64(d) / float64(took)
-		}
+	seconds, err := testkit.CPUSeconds(n.Pid())
+	if err != nil {
+		t.Fatal(err)
 	}
+	return time.Duration(seconds * float64(time.Second))
 }
 
-// repeatUntilStopped calls each function repeatedly in a separate goroutine until stop is called.
-// An error fails the test.
-func repeatUntilStopped(t *testing.T, pause time.Duration, calls ...func() error) (stop func()) {
+// loopsFor returns the loop count with which spinScript takes about d of CPU time. A busy machine
+// therefore only makes the script run longer.
+func loopsFor(t *testing.T, master *testkit.Node, d time.Duration) string {
 	t.Helper()
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	for _, call := range calls {
-		wg.Go(func() {
-			for ; ctx.Err() == nil; testkit.Pause(ctx, pause) {
-				if err := call(); err != nil {
-					t.Error(err)
-					return
-				}
-			}
-		})
+	client := dialForScripts(t, master)
+	for loops := 1_000_000; ; loops *= 2 {
+		before := cpuTime(t, master)
+		client.MustDo(t, "EVAL_RO", spinScript, "0", strconv.Itoa(loops))
+		if took := cpuTime(t, master) - before; took >= 200*time.Millisecond {
+			return strconv.Itoa(int(float64(loops) * float64(d) / float64(took)))
+		}
 	}
-	stop = func() {
-		cancel()
-		wg.Wait()
-	}
-	t.Cleanup(stop)
-	return stop
 }
 
 // commandFunc returns a function that sends a command on c and returns its error.
@@ -128,6 +118,8 @@ func healthProbes(t *testing.T, n *testkit.Node) (probes []func() error) {
 // P5, P8: a script that runs longer than the timeouts for proposals, forwarded commands and blocked
 // clients causes no failover and no errors. Health checks do not wait for the script to finish.
 func TestLongScriptCausesNoFailover(t *testing.T) {
+	t.Parallel()
+	testkit.SkipIfShort(t)
 	_, nodes := scriptCluster(t)
 	master, replica := nodes[0], nodes[1]
 	term := harness.MasterTerm(t, master)
@@ -146,10 +138,9 @@ func TestLongScriptCausesNoFailover(t *testing.T) {
 			calls = append(calls, commandFunc(dialForScripts(t, n), strings.Fields(line)...))
 		}
 	}
-	stop := repeatUntilStopped(t, 100*time.Millisecond, calls...)
-	spinFor(t, harness.Pick(9*time.Second, 20*time.Second), func(loops string) {
-		client.MustDo(t, "EVAL", spinScript, "0", loops)
-	})
+	loops := loopsFor(t, master, longScript)
+	stop := repeatUntilStopped(t, 500*time.Millisecond, calls...)
+	client.MustDo(t, "EVAL", spinScript, "0", loops)
 	stop()
 	if got := harness.MasterTerm(t, master); got != term {
 		t.Errorf("the term changed from %d to %d", term, got)
@@ -160,6 +151,7 @@ func TestLongScriptCausesNoFailover(t *testing.T) {
 // Raft loop once writes have filled its apply queue. The master keeps its role, and its writes
 // succeed.
 func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
+	t.Parallel()
 	_, nodes := scriptCluster(t, "--script-time-limit", "60000")
 	master := nodes[0]
 	term := harness.MasterTerm(t, master)
@@ -167,10 +159,9 @@ func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
 	client := dialForScripts(t, nodes[1])
 	client.MustDo(t, "CONFIG", "SET", "replica-mode", "redis")
 
+	loops := loopsFor(t, master, longScript)
 	stop := repeatUntilStopped(t, time.Millisecond, commandFunc(dialForScripts(t, master), "INCR", "n"))
-	spinFor(t, 7*time.Second, func(loops string) {
-		client.MustDo(t, "EVAL_RO", spinScript, "0", loops)
-	})
+	client.MustDo(t, "EVAL_RO", spinScript, "0", loops)
 	stop()
 	if got := harness.MasterTerm(t, master); got != term {
 		t.Errorf("the term changed from %d to %d", term, got)
@@ -181,21 +172,13 @@ func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
 // script is running, it returns the client that sent it.
 func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testkit.Client {
 	t.Helper()
-	client, other := dialForScripts(t, master), dialForScripts(t, master)
-	var loops string
-	spinFor(t, d, func(n string) {
-		client.MustDo(t, "EVAL", spinScript, "0", n)
-		loops = n
-	})
+	client, loops := dialForScripts(t, master), loopsFor(t, master, d)
+	before := cpuTime(t, master)
 	if err := client.Send("EVAL", "redis.call('incr', 'done') "+spinScript, "0", loops); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, harness.Timeout, "a read blocks behind the script", func() error {
-		if err := other.Send("GET", "done"); err != nil || !other.Readable(300*time.Millisecond) {
-			return err
-		}
-		reply, _ := other.Read()
-		return fmt.Errorf("GET = %v", reply)
+	testkit.Eventually(t, harness.Timeout, "the master is busy", func() error {
+		return testkit.Check(cpuTime(t, master)-before > time.Second, "not yet")
 	})
 	return client
 }
@@ -203,11 +186,10 @@ func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testk
 // P8: if the master is killed during a long script, the next master finishes the script and then
 // serves clients. The killed node replays the script and rejoins.
 func TestFailoverWaitsForALongScript(t *testing.T) {
-	if !testkit.Full() {
-		t.Skip("requires HOLDFAST_FULL=1")
-	}
+	t.Parallel()
+	testkit.SkipIfShort(t)
 	c, nodes := scriptCluster(t, "--script-time-limit", "60000")
-	startLongScript(t, nodes[0], 7*time.Second)
+	startLongScript(t, nodes[0], longScript)
 	nodes[0].Kill9()
 	next := c.Nodes[c.WaitMaster(scriptTimeout)]
 	term := harness.MasterTerm(t, next)
@@ -224,9 +206,11 @@ func TestFailoverWaitsForALongScript(t *testing.T) {
 // P8: a master that is stopped during a long script returns the script's reply, hands over and
 // exits cleanly.
 func TestStoppingMasterFinishesALongScript(t *testing.T) {
+	t.Parallel()
+	testkit.SkipIfShort(t)
 	_, nodes := scriptCluster(t, "--script-time-limit", "60000", "--handover-hold", "250ms")
 	master := nodes[0]
-	client := startLongScript(t, master, harness.Pick(2*time.Second, 10*time.Second))
+	client := startLongScript(t, master, min(longScript, 10*time.Second))
 	if code := master.Term(scriptTimeout); code != 0 || !master.LogContains("handed over to") {
 		t.Errorf("exit code %d, log:\n%s", code, master.Tail(2000))
 	}
@@ -247,7 +231,7 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 		endless+" end)")
 	sha := string(admin.MustDo(t, "SCRIPT", "LOAD", endless).Text)
 	limit, aborts := 30, 0
-	var firsts []time.Duration
+	var costs []time.Duration           // CPU time of each first run
 	pairs := map[string]time.Duration{} // duration of a first run and its retry
 
 	for name, commands := range map[string][][]string{
@@ -274,15 +258,17 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 		for _, n := range nodes[:2] {
 			limit ^= 1 // changing the limit resets the throttle
 			admin.MustDo(t, "CONFIG", "SET", "script-time-limit", strconv.Itoa(limit))
+			before := cpuTime(t, master)
 			first := abort(master)
-			firsts, pairs[name+" on "+n.ID] = append(firsts, first), first+abort(n)
+			costs = append(costs, cpuTime(t, master)-before)
+			pairs[name+" on "+n.ID] = first + abort(n)
 		}
 	}
-	// A throttled pair takes eleven times as long as the script. Compare it with the fastest run,
-	// which a busy machine has delayed the least.
+	// A throttled pair takes eleven times as long as the script. Compare it with the CPU time of
+	// the script, which a busy machine does not increase.
 	for name, took := range pairs {
-		if fastest := slices.Min(firsts); took < 5*fastest {
-			t.Errorf("%s: two runs took %v, and the fastest single run %v", name, took, fastest)
+		if cost := slices.Min(costs); took < 5*cost {
+			t.Errorf("%s: two runs took %v, and one run takes %v of CPU time", name, took, cost)
 		}
 	}
 

@@ -12,7 +12,8 @@ import (
 // P1, P6, P8: a script's writes are replicated, and loaded scripts and functions survive a
 // failover. Replicas run read-only scripts.
 func TestScriptsSurviveFailover(t *testing.T) {
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 3})
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	m := testkit.MustDial(t, c.Nodes[at].Addr())
 	const take = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('incr', KEYS[2]) else return 0 end"

@@ -35,13 +35,14 @@ func TestMasterThatCannotReplicateIsReplaced(t *testing.T) {
 	if err := moving.Send("RAFT", "TRANSFER"); err != nil {
 		t.Fatal(err)
 	}
-	harness.NewRetryClient(t, c).MustDo(t, "SET", "large", value)
+	m := harness.NewRetryClient(t, c)
+	m.MustDo(t, "SET", "large", value)
 	t.Logf("written after %v", (testkit.Now() - start).Round(time.Millisecond))
-	if now := c.WaitMaster(harness.Timeout); now == old {
+	if m.Addr() == c.Nodes[old].Addr() {
 		t.Error("node is still master although it cannot replicate")
 	}
 	for what, conn := range map[string]*testkit.Client{"SET": client, "RAFT TRANSFER": moving} {
-		r, err := conn.ReadWithin(20 * time.Second)
+		r, err := conn.ReadWithin(harness.Timeout)
 		t.Logf("%s on the old master: %v, %v", what, r, err)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s received no reply", what)

@@ -18,6 +18,7 @@ import (
 // for which slow returns true. Appends need the fault hook because they sync through io_submit.
 func slowSyncCluster(t *testing.T, delay time.Duration, slow func(i int) bool) *testkit.Cluster {
 	t.Helper()
+	testkit.Need(t, "strace")
 	wrapper := filepath.Join(t.TempDir(), "slow")
 	harness.WriteExecutable(t, wrapper, fmt.Appendf(nil, "#!/bin/sh\nexec strace -D -f --seccomp-bpf -o /dev/null "+
 		"-e trace=fdatasync -e inject=fdatasync:delay_exit=%d '%s' \"$@\"\n",
@@ -80,6 +81,7 @@ func TestMasterIsElectedWithVerySlowSyncs(t *testing.T) {
 // slow.
 func TestMasterIsElectedWithOneFastDisk(t *testing.T) {
 	t.Parallel()
+	testkit.SkipIfShort(t)
 	c := slowSyncCluster(t, 500*time.Millisecond, func(i int) bool { return i > 0 })
 	c.WaitHealthy(slowDiskTimeout)
 	c.Nodes[0].Kill9() // the restart discards its disk latency measurements
