@@ -55,7 +55,7 @@ func backupFiles(t *testing.T, target, kind string) []string {
 // each write that the same save covers.
 func savedNode(t *testing.T) (n *testkit.Node, target string, times []time.Time) {
 	t.Helper()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: harness.StableFlags()})
 	n, target = c.Nodes[c.WaitMaster(harness.Timeout)], testkit.MemoryDir(t)
 	client := testkit.MustDial(t, n.Addr())
 	for i := range 4 {
@@ -145,7 +145,7 @@ func TestLostSnapshotPart(t *testing.T) {
 // Once status is healthy after a change of backup-recipient, the new key alone restores everything.
 func TestNewBackupRecipient(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: harness.StableFlags()})
 	n, target, keyDir := c.Nodes[0], testkit.MemoryDir(t), testkit.MemoryDir(t)
 	for _, name := range []string{"old", "new"} {
 		key, err := age.GenerateX25519Identity()
@@ -174,7 +174,7 @@ func TestUnwritableBackupTargetIsUnhealthy(t *testing.T) {
 	if err := os.WriteFile(obstacle, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", filepath.Join(obstacle, "backups")}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", filepath.Join(obstacle, "backups")}})
 	const failing = "Backups are failing. No restorable backup is known."
 	awaitStatus(t, c.Nodes[0], 1, failing)
 	transfer := func() {

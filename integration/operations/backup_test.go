@@ -43,7 +43,7 @@ func exportStrings(t testing.TB, target string, at time.Time) map[string]string 
 func TestBackupsContinueAfterFailover(t *testing.T) {
 	t.Parallel()
 	rng, target := rand.New(rand.NewPCG(16, 47)), testkit.MemoryDir(t)
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", target}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", target}})
 	at := c.WaitHealthy(harness.Timeout)
 	keys := map[string]string{}
 	type point struct {

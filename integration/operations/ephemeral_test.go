@@ -15,6 +15,7 @@ import (
 // and reports that it persists nothing.
 func TestEphemeralNodeUsesNoFiles(t *testing.T) {
 	t.Parallel()
+	testkit.Need(t, "strace")
 	binary, port, dir := testkit.Binary(t), testkit.Ports(t), testkit.MemoryDir(t)
 	data, addr := filepath.Join(dir, "existing"), testkit.Loopback(port)
 	// run starts a node under strace, calls use, and shuts the node down.
@@ -53,7 +54,7 @@ func TestEphemeralNodeUsesNoFiles(t *testing.T) {
 		if err != nil || !strings.Contains(string(out), "nothing is persisted") {
 			t.Errorf("holdfast status: %v\n%s", err, out)
 		}
-	}, "--ephemeral", "--cluster-secret", "shared-with-durable-nodes")
+	}, "--ephemeral", "--election-timeout", harness.StableTimeout.String(), "--cluster-secret", "shared-with-durable-nodes")
 	if len(writes) > 0 {
 		t.Errorf("the node wrote to files:\n%s", strings.Join(writes, ""))
 	}

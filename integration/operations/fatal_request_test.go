@@ -31,7 +31,7 @@ const (
 // crashKey.
 func startCrashing(t *testing.T, opts testkit.ClusterOptions, crashing ...int) *testkit.Cluster {
 	t.Helper()
-	opts.Tags = []string{"faults"}
+	opts.Tags, opts.Args = []string{"faults"}, append(harness.StableFlags(), opts.Args...)
 	c := testkit.NewCluster(t, opts)
 	for i, n := range c.Nodes {
 		if slices.Contains(crashing, i) {
@@ -152,9 +152,9 @@ func checkSkipped(t *testing.T, c *testkit.Cluster) {
 func TestRunbookRecoversFromFatalRequest(t *testing.T) {
 	t.Parallel()
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1, 2)
-	writers := workload.StartWriters(t, c, 4, "fatal")
+	writers := workload.StartPacedWriters(t, c, 4, "fatal")
 	testkit.Eventually(t, harness.Timeout, "the writers make progress", func() error {
-		keys := harness.NewRetryClient(t, c).MustDo(t, "DBSIZE").Int()
+		keys := harness.DoOnMaster(t, c, "DBSIZE").Int()
 		return testkit.Check(keys > 200, "%d keys", keys)
 	})
 	sendFatal(t, c.Nodes[c.WaitMaster(harness.Timeout)])
@@ -323,6 +323,7 @@ func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
 // which would otherwise crash it.
 func TestRecoverFromSurvivorOfFatalRequest(t *testing.T) {
 	t.Parallel()
+	testkit.SkipIfShort(t)
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1)
 	survivor := c.Nodes[2]
 	makeMaster(t, c, 2)

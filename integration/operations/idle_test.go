@@ -3,8 +3,6 @@
 package operations_test
 
 import (
-	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -25,46 +23,48 @@ func cpuLimit(isMaster bool) float64 {
 	return 0.03
 }
 
-// An idle node uses little CPU time and memory. Several measurements are taken, and each node needs
-// to pass only one.
-func TestIdleClusterResourceUsage(t *testing.T) {
-	const span = 4 * time.Second
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
-	cheap := make([]bool, len(c.Nodes))
-	for turn := range 15 {
-		master := c.WaitMaster(harness.Timeout)
-		before := cpuTimes(t, c)
-		start := testkit.Now()
-		testkit.Pause(t.Context(), span)
-		after, took := cpuTimes(t, c), (testkit.Now() - start).Seconds()
-		if next := c.WaitMaster(harness.Timeout); next != master {
-			t.Logf("interval %d: master changed", turn)
-			continue
-		}
-		shares := make([]float64, len(c.Nodes))
-		for i := range shares {
-			shares[i] = (after[i] - before[i]) / took
-			cheap[i] = cheap[i] || shares[i] <= cpuLimit(i == master)
-		}
-		t.Logf("interval %d, master %s: CPU usage %s", turn, c.Nodes[master].ID, percents(shares))
-		if !slices.Contains(cheap, false) {
-			break
-		}
-	}
-	for i, n := range c.Nodes {
-		if !cheap[i] {
-			t.Errorf("%s always exceeded %.1f%% of a core (%.1f%% as master)", n.ID, 100*cpuLimit(false), 100*cpuLimit(true))
-		}
-		memory, err := testkit.ResidentBytes(n.Pid())
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Logf("%s uses %d MiB", n.ID, memory>>20)
-		if memory > idleMemory {
+// An idle node uses little memory.
+func TestIdleClusterUsesLittleMemory(t *testing.T) {
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	testkit.Pause(t.Context(), 4*time.Second)
+	for _, n := range c.Nodes {
+		if memory := residentBytes(t, n); memory > idleMemory {
 			t.Errorf("%s uses %d bytes, want at most %d", n.ID, memory, idleMemory)
 		}
 	}
 	c.WaitHealthy(harness.Timeout) // confirm that the nodes were idle rather than dead
+}
+
+// An idle node uses little CPU time.
+func BenchmarkIdleCluster(b *testing.B) {
+	c := testkit.StartCluster(b, testkit.ClusterOptions{})
+	testkit.Pause(b.Context(), 4*time.Second) // let the background work of startup finish
+	master, before := c.WaitHealthy(harness.Timeout), cpuTimes(b, c)
+	for b.Loop() {
+		testkit.Pause(b.Context(), 10*time.Second)
+	}
+	for i, after := range cpuTimes(b, c) {
+		share, role := (after-before[i])/b.Elapsed().Seconds(), "replica"
+		if i == master {
+			role = "master"
+		}
+		b.ReportMetric(100*share, role+"-%CPU")
+		b.ReportMetric(float64(residentBytes(b, c.Nodes[i]))/harness.MiB, role+"-MiB")
+		if limit := cpuLimit(i == master); share > limit {
+			b.Errorf("a %s uses %.1f%% of a core, want at most %.1f%%", role, 100*share, 100*limit)
+		}
+	}
+	c.WaitHealthy(harness.Timeout)
+}
+
+func residentBytes(t testing.TB, n *testkit.Node) int64 {
+	t.Helper()
+	memory, err := testkit.ResidentBytes(n.Pid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return memory
 }
 
 // cpuTimes returns each node's CPU time in seconds.
@@ -78,12 +78,4 @@ func cpuTimes(t testing.TB, c *testkit.Cluster) []float64 {
 		}
 	}
 	return list
-}
-
-func percents(shares []float64) string {
-	text := ""
-	for _, s := range shares {
-		text += fmt.Sprintf("%.2f%% ", 100*s)
-	}
-	return text
 }

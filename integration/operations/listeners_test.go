@@ -3,7 +3,6 @@ package operations_test
 import (
 	"context"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"os/exec"
@@ -22,10 +21,11 @@ import (
 // P8: an IPv6-only cluster works like any other. A failover client finds the master and follows it
 // after a crash, and every advertised address is reachable.
 func TestClusterOnIPv6(t *testing.T) {
+	t.Parallel()
 	if !hasIPv6(t) {
-		t.Skip("this machine has no ::1")
+		testkit.Unavailable(t, "this machine has no ::1")
 	}
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Host: "::1"})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Host: "::1"})
 	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: testkit.MasterName, SentinelAddrs: c.Sentinels()})
 	t.Cleanup(func() { _ = client.Close() })
 	if err := client.Set(t.Context(), "k", "v", 0).Err(); err != nil {
@@ -54,7 +54,9 @@ func TestClusterOnIPv6(t *testing.T) {
 	if info := string(m.MustDo(t, "INFO", "replication").Text); !strings.Contains(info, "slave0:ip=::1,port=") {
 		t.Errorf("INFO = %s", info)
 	}
-	checkHTTPOK(t, c.Nodes[at].MetricsURL()+"/leader")
+	if status, text := harness.MustHTTPGet(t, c.Nodes[at].MetricsURL()+"/leader"); status != http.StatusOK {
+		t.Errorf("/leader returned %d: %s", status, text)
+	}
 
 	c.Nodes[at].Kill9()
 	testkit.Eventually(t, harness.Timeout, "a write after the kill", func() error {
@@ -77,24 +79,6 @@ func hasIPv6(t testing.TB) bool {
 	}
 	_ = l.Close()
 	return true
-}
-
-// checkHTTPOK checks that url returns status 200.
-func checkHTTPOK(t testing.TB, url string) {
-	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Error(err)
-		return
-	}
-	defer resp.Body.Close()
-	if text, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusOK {
-		t.Errorf("%s returned %s: %s", url, resp.Status, text)
-	}
 }
 
 // redis-cli and go-redis can connect through a Unix socket, even if the TCP port is disabled. A

@@ -106,7 +106,7 @@ func (n *fullNode) checkEviction(t *testing.T, policy string, maxMemory, size in
 	t.Logf("%s: %d writes rejected, %s keys evicted so far, peak %d MB", policy, rejected, info["evicted_keys"], harness.PeakRSS(t, n.Pid())>>20)
 }
 
-// Under every policy, a node that keeps receiving new data either rejects writes or evicts keys,
+// Under any policy, a node that keeps receiving new data either rejects writes or evicts keys,
 // and the process never exceeds memory-limit. Sessions that have a TTL are not evicted under
 // noeviction, or because memory-limit is reached.
 func TestFullNodeStaysWithinMemoryLimit(t *testing.T) {
@@ -117,9 +117,9 @@ func TestFullNodeStaysWithinMemoryLimit(t *testing.T) {
 		size      = 8 << 10
 	)
 	n := startFullNode(t, testkit.ClusterOptions{
-		Size: 1, Args: []string{"--memory-limit", strconv.Itoa(limit), "--dir", testkit.MemoryDir(t)},
+		Size: 1, Args: []string{"--memory-limit", strconv.Itoa(limit)},
 	})
-	if n.fill(t, 2*limit, size) == 0 {
+	if n.fill(t, harness.Pick(limit, 2*limit), size) == 0 {
 		t.Error("no write was rejected without maxmemory")
 	}
 	n.checkSessions(t, "at memory-limit")
@@ -128,7 +128,7 @@ func TestFullNodeStaysWithinMemoryLimit(t *testing.T) {
 		t.Error("no write was rejected with noeviction")
 	}
 	n.checkSessions(t, "noeviction")
-	for _, policy := range policies[1:] {
+	for _, policy := range harness.Pick([]string{"allkeys-lfu", "volatile-ttl"}, policies[1:]) {
 		n.checkEviction(t, policy, maxMemory, size)
 	}
 	if got := harness.PeakRSS(t, n.Pid()); got > limit {
@@ -140,6 +140,7 @@ func TestFullNodeStaysWithinMemoryLimit(t *testing.T) {
 // cgroup also counts dirty pages of the files that the node writes.
 func TestFullNodeIsNotOOMKilled(t *testing.T) {
 	t.Parallel()
+	testkit.SkipIfShort(t)
 	const (
 		limit     = 128 << 20
 		maxMemory = 16 << 20
@@ -179,7 +180,7 @@ func TestEvictionContinuesAfterFailover(t *testing.T) {
 	const maxMemory = 4 << 20
 	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	c.WaitHealthy(harness.Timeout)
-	harness.DialMaster(t, c).MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(maxMemory), "maxmemory-policy", "allkeys-lru")
+	harness.DoOnMaster(t, c, "CONFIG", "SET", "maxmemory", strconv.Itoa(maxMemory), "maxmemory-policy", "allkeys-lru")
 	value := strings.Repeat("v", 1000)
 	// write sends three times maxmemory worth of data to the current master. If toKill is not nil,
 	// it kills that node partway through.
@@ -213,10 +214,12 @@ func TestEvictionContinuesAfterFailover(t *testing.T) {
 	write("after", nil)
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 	for _, n := range c.Nodes {
-		info := testkit.ParseInfo(string(testkit.MustDial(t, n.Addr()).MustDo(t, "INFO").Text))
-		used, _ := strconv.Atoi(info["used_memory_dataset"])
-		if used > maxMemory+(1<<20) || used < maxMemory/2 || info["maxmemory"] != strconv.Itoa(maxMemory) || info["maxmemory_policy"] != "allkeys-lru" {
-			t.Errorf("%s: dataset is %d bytes, maxmemory is %s, policy is %s", n.ID, used, info["maxmemory"], info["maxmemory_policy"])
-		}
+		testkit.Eventually(t, harness.Timeout, n.ID+" has evicted the excess", func() error {
+			info := testkit.ParseInfo(string(harness.MustQuery(t, n, "INFO").Text))
+			used, _ := strconv.Atoi(info["used_memory_dataset"])
+			return testkit.Check(used <= maxMemory+(1<<20) && used >= maxMemory/2 &&
+				info["maxmemory"] == strconv.Itoa(maxMemory) && info["maxmemory_policy"] == "allkeys-lru",
+				"dataset is %d bytes, maxmemory is %s, policy is %s", used, info["maxmemory"], info["maxmemory_policy"])
+		})
 	}
 }

@@ -43,7 +43,7 @@ func listSessions(t testing.TB, c *testkit.Client) (list []string) {
 // nodes keep serving. Logins and logouts since the FLUSHALL take precedence over the restored data.
 func TestRestoreAfterFlushAll(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	client := testkit.MustDial(t, c.Nodes[at].Addr())
 	expireAt := time.Now().Add(time.Hour).UnixMilli()

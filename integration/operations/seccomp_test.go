@@ -37,7 +37,7 @@ func TestDeniedSystemCalls(t *testing.T) {
 		for _, errno := range harness.Pick([]syscall.Errno{errnos[i%2]}, errnos) {
 			t.Run(call.name+"/"+unix.ErrnoName(errno), func(t *testing.T) {
 				call.Errno = errno
-				c := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, Path: testkit.WithSyscallFilter(t, testkit.Binary(t), call.SyscallFilter)})
+				c := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, OnDisk: true, Path: testkit.WithSyscallFilter(t, testkit.Binary(t), call.SyscallFilter)})
 				n := c.Nodes[0]
 				n.Start()
 				harness.DialMaster(t, c).MustDo(t, "SET", "k", "v")

@@ -3,9 +3,11 @@
 package operations_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -69,8 +71,8 @@ func queryAtRate(t testing.TB, addr string, count int) []time.Duration {
 	if len(failures) > 0 {
 		t.Errorf("%d of %d queries failed, the first with: %v", len(failures), count, failures[0])
 	}
-	if testkit.Full() && took > time.Duration(count)*time.Millisecond*11/10 {
-		t.Errorf("sending %d queries took %v: this machine is too slow for the test", count, took)
+	if _, measuring := t.(*testing.B); measuring && took > time.Duration(count)*time.Millisecond*11/10 {
+		t.Errorf("sending %d queries took %v: this machine is too slow for the benchmark", count, took)
 	}
 	return times
 }
@@ -93,79 +95,87 @@ func usageOf(t testing.TB, n *testkit.Node) (u usage) {
 }
 
 // P7, P8: 1,000 clients per second connect to one Sentinel port, ask for the master's address and
-// disconnect. All receive a reply, and no resources leak. In full test runs, the p99 must be below
-// 10 ms.
+// disconnect. All receive a reply, and no resources leak.
 func TestSentinelPortServesShortConnections(t *testing.T) {
 	t.Parallel()
+	serveShortConnections(t)
+}
+
+// P8: at that rate, the p99 latency is at most 10 ms.
+func BenchmarkSentinelShortConnections(b *testing.B) {
+	for b.Loop() {
+		for role, p99 := range serveShortConnections(b) {
+			harness.CheckLatency(b, role+"-p99", p99, 10*time.Millisecond)
+		}
+	}
+}
+
+// serveShortConnections returns the p99 latency of the queries, by the node's role.
+func serveShortConnections(t testing.TB) map[string]time.Duration {
+	t.Helper()
+	p99 := map[string]time.Duration{}
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	for role, n := range map[string]*testkit.Node{"master": c.Nodes[at], "replica": c.Nodes[(at+1)%3]} {
-		queryAtRate(t, n.SentinelAddr(), harness.Pick(1000, 2000)) // warm up buffers and pools
+		queryAtRate(t, n.SentinelAddr(), harness.Pick(500, 2000)) // warm up buffers and pools
 		before := usageOf(t, n)
-		times := queryAtRate(t, n.SentinelAddr(), harness.Pick(1500, 10_000))
-		p99 := harness.Quantile(times, 0.99)
-		t.Logf("%s: %d replies, median %v, p99 %v, max %v", role, len(times), harness.Quantile(times, 0.5), p99, harness.Quantile(times, 1))
-		if limit := 10 * time.Millisecond; testkit.Full() && p99 > limit {
-			t.Errorf("%s: p99 is %v, want at most %v", role, p99, limit)
-		}
-		testkit.Eventually(t, 20*time.Second, "resources are released", func() error {
+		p99[role] = harness.Quantile(queryAtRate(t, n.SentinelAddr(), harness.Pick(500, 10_000)), 0.99)
+		testkit.Eventually(t, harness.Timeout, "resources are released", func() error {
 			after := usageOf(t, n)
 			const more, bytes = 10, 16 << 20
 			return testkit.Check(after.goroutines <= before.goroutines+more && after.files <= before.files+more && after.memory <= before.memory+bytes,
 				"before %+v, after %+v", before, after)
 		})
 	}
+	return p99
 }
 
-// P8: 5,000 subscribers on one Sentinel port receive +switch-master, even though some other
-// subscribers never read. In full test runs, that must happen within 350 ms after the port first
-// reports the new master. The limit includes a deliberate 100 ms delay.
-func TestManySubscribersAreNotifiedInTime(t *testing.T) {
+// P8: many subscribers on one Sentinel port receive +switch-master, even though some other
+// subscribers never read.
+func TestManySubscribersAreNotified(t *testing.T) {
 	t.Parallel()
-	const subscribers, stalled = 5000, 50
+	notifySubscribers(t, harness.Pick(500, 5000))
+}
+
+// P8: 5,000 subscribers are notified within 350 ms, which includes a deliberate 100 ms delay.
+func BenchmarkManySubscribers(b *testing.B) {
+	for b.Loop() {
+		harness.CheckLatency(b, "last", notifySubscribers(b, 5000), 350*time.Millisecond)
+	}
+}
+
+// notifySubscribers kills the master. It returns the time from the port's first report of the new
+// master until the last subscriber is notified.
+func notifySubscribers(t testing.TB, subscribers int) time.Duration {
+	t.Helper()
+	const stalled = 50
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
-	harness.WaitHealthRecord(t)
 	old, n := c.Nodes[at], c.Nodes[(at+1)%3]
-	notified := make(chan time.Duration, subscribers)
-	var wg sync.WaitGroup
-	for i := range subscribers + stalled {
+	var clients []*testkit.Client
+	for range subscribers {
 		s := testkit.MustDial(t, n.SentinelAddr())
-		if i >= subscribers {
-			s.MustDo(t, "PSUBSCRIBE", "*")
-			continue
-		}
 		s.MustDo(t, "SUBSCRIBE", "+switch-master")
-		wg.Go(func() {
-			if m, err := s.ReadWithin(harness.Timeout); err == nil && strings.HasSuffix(m.String(), `"]`) {
-				notified <- testkit.Now()
-			}
-		})
+		clients = append(clients, s)
 	}
-	memory, err := testkit.ResidentBytes(n.Pid())
-	if err != nil {
-		t.Fatal(err)
+	for range stalled {
+		testkit.MustDial(t, n.SentinelAddr()).MustDo(t, "PSUBSCRIBE", "*")
+	}
+	notified, failures := make([]time.Duration, subscribers), make([]error, subscribers)
+	var wg sync.WaitGroup
+	for i, s := range clients {
+		wg.Go(func() {
+			m, err := s.ReadWithin(2 * harness.Timeout)
+			notified[i], failures[i] = testkit.Now(), testkit.Check(err == nil && strings.HasSuffix(m.String(), `"]`), "got %v, %v", m, err)
+		})
 	}
 	old.Kill9()
 	reported := waitReportsNewMaster(t, n, old)
 	wg.Wait()
-	close(notified)
-	var times, late []time.Duration
-	for when := range notified {
-		times = append(times, when)
+	if err := cmp.Or(failures...); err != nil {
+		t.Errorf("a subscriber was not notified: %v", err)
 	}
-	start := min(reported, harness.Quantile(times, 0))
-	for _, when := range times {
-		late = append(late, when-start)
-	}
-	t.Logf("%d of %d notified: first after %v, median %v, last after %v; node uses %d MB",
-		len(late), subscribers, harness.Quantile(late, 0), harness.Quantile(late, 0.5), harness.Quantile(late, 1), memory>>20)
-	if len(late) != subscribers {
-		t.Errorf("%d subscribers were not notified", subscribers-len(late))
-	}
-	if limit := 350 * time.Millisecond; testkit.Full() && harness.Quantile(late, 1) > limit {
-		t.Errorf("last subscriber was notified after %v, want at most %v", harness.Quantile(late, 1), limit)
-	}
+	return slices.Max(notified) - min(reported, slices.Min(notified))
 }
 
 // waitReportsNewMaster waits until n's Sentinel port reports a new master. It returns the time of

@@ -14,14 +14,15 @@ import (
 // crash and a handover. Afterward no acknowledged write or TTL is missing, and no expired session
 // has reappeared.
 //
-// Short runs use a fifth of the load. Latency depends on the machine's disk, so it is only logged;
-// "go run ./integration/bench sessions" checks it.
+// Short runs use a fifth of the load. The latency and the share of answered commands depend on the
+// machine, so they are only logged; "go run ./integration/bench sessions" checks them.
 func TestSessionLoadLosesNothing(t *testing.T) {
 	t.Parallel()
+	testkit.SkipIfShort(t)
 	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	report, err := sessions.Run(t.Context(), c, sessions.Options{
 		Sessions: harness.Pick(10_000, 50_000), Connections: harness.Pick(40, 200), Rate: harness.Pick(1000, 5000),
-		Duration: harness.Pick(10*time.Second, time.Minute), TTL: 30 * time.Minute,
+		Duration: harness.Pick(30*time.Second, time.Minute), TTL: 30 * time.Minute,
 		Kill: true, Handover: sessions.HandoverTransfer, Seed: rand.Uint64(), Progress: t.Output(),
 	})
 	if err != nil {
@@ -30,7 +31,7 @@ func TestSessionLoadLosesNothing(t *testing.T) {
 	if err := report.Write(t.Output()); err != nil {
 		t.Fatal(err)
 	}
-	for _, failure := range report.Failures(sessions.Limits{Answered: harness.Pick(0.5, 0.999)}) {
+	for _, failure := range report.Violations() {
 		t.Error(failure)
 	}
 }

@@ -22,7 +22,7 @@ func TestIndexingContinuesAfterFailover(t *testing.T) {
 	t.Parallel()
 	const batch = 1000
 	keys := harness.Pick(30_000, 1_000_000)
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	client := harness.NewRetryClient(t, c)
 	for user := range keys / batch {
 		mset := []string{"MSET"}
@@ -63,7 +63,7 @@ func TestIndexingContinuesAfterFailover(t *testing.T) {
 // were revoked after the mistake, and reports those that a tombstone blocks.
 func TestRestoreUnderSessionPolicy(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	master := c.Nodes[c.WaitHealthy(harness.Timeout)]
 	client := testkit.MustDial(t, master.Addr())
 	client.MustDo(t, webPolicy...)

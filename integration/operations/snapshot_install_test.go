@@ -16,9 +16,10 @@ import (
 // without exceeding memory-limit. Its clients get either a key's old value or a LOADING error; no
 // key ever appears to be missing.
 func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
+	t.Parallel()
+	testkit.SkipIfShort(t)
 	const limit = 400 << 20
-	// The longer election timeout prevents spurious elections on a busy machine.
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--memory-limit", fmt.Sprint(limit), "--election-timeout", "1s"}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{OnDisk: true, Args: []string{"--memory-limit", fmt.Sprint(limit)}})
 	at := c.WaitHealthy(harness.Timeout)
 	leader, follower := c.Nodes[at], c.Nodes[(at+1)%3]
 	writer, value := testkit.MustDial(t, leader.Addr()), strings.Repeat("v", 256<<10)

@@ -48,7 +48,7 @@ func waitStatus(t *testing.T, n *testkit.Node, code int, parts ...string) string
 // ones to start and why the master changed.
 func TestStatusSuggestsRemedies(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	for _, n := range c.Nodes {
 		waitStatus(t, n, 0, "Healthy: ", "3 of 3 nodes responding. The cluster tolerates 1 node failure.\n")
 	}

@@ -60,13 +60,13 @@ func checkLevelOneRules(t testing.TB, n *testkit.Node) {
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	earlier, now := testkit.Binary(t), testkit.Binary(t, "level2")
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Path: earlier, Args: []string{"--replica-mode", "forward"}})
-	ws := workload.StartWriters(t, c, 4, "upgrade")
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Path: earlier, Args: []string{"--replica-mode", "forward"}})
+	ws := workload.StartPacedWriters(t, c, 4, "upgrade")
 	lead := c.WaitHealthy(harness.Timeout)
 	order := []int{(lead + 1) % 3, (lead + 2) % 3, lead}
 	for k, i := range order {
 		n := c.Nodes[i]
-		if code := n.Term(10 * time.Second); code != 0 {
+		if code := n.Term(harness.Timeout); code != 0 {
 			t.Fatalf("%s exited with code %d", n.ID, code)
 		}
 		n.SetPath(now)
@@ -100,12 +100,12 @@ func TestRollingUpgrade(t *testing.T) {
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 
 	downgraded := c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%3]
-	if code := downgraded.Term(10 * time.Second); code != 0 {
+	if code := downgraded.Term(harness.Timeout); code != 0 {
 		t.Fatalf("%s exited with code %d", downgraded.ID, code)
 	}
 	downgraded.SetPath(earlier)
 	downgraded.Start()
-	if code := downgraded.WaitExit(20 * time.Second); code == 0 || !downgraded.LogContains("level=ERROR", "requires a newer release") {
+	if code := downgraded.WaitExit(harness.Timeout); code == 0 || !downgraded.LogContains("level=ERROR", "requires a newer release") {
 		t.Errorf("downgraded node exited with code %d and log\n%s", code, downgraded.Tail(2000))
 	}
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "after", "v")

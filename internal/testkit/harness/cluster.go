@@ -148,13 +148,6 @@ func CheckRaftStatus(addr string, want map[string]string) error {
 	return nil
 }
 
-// WaitHealthRecord gives a new master time to record the nodes' health. It sleeps instead of
-// polling, because no command exposes that record while all nodes are up.
-func WaitHealthRecord(t testing.TB) {
-	t.Helper()
-	testkit.Pause(t.Context(), 500*time.Millisecond)
-}
-
 // ExpectStartupFailure starts n and fails the test unless the node exits with a nonzero code and
 // its log contains message.
 func ExpectStartupFailure(t testing.TB, n *testkit.Node, message string) {
