@@ -10,56 +10,58 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P4: after all nodes restart, cluster time is correct from the first reply, however long the log
-// replay and the first append take. Sessions expire on time, and no node logs a spurious clock
-// warning. Short runs use a slow disk instead of a long log.
+// P4: after a restart, cluster time is correct from the first reply, however long the first append
+// takes. Sessions expire on time, and the node logs no spurious clock warning.
 func TestTimeIsCorrectAfterRestart(t *testing.T) {
-	testkit.Retry(t, harness.Attempts(), restartWithLog)
+	t.Parallel()
+	const delay = 6 * time.Second
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Tags: []string{"faults"}, Args: harness.StableFlags()})
+	workload.Fill(t, c, "key:", 1000)
+	c.Nodes[0].Kill9()
+	// The long interval ensures that only one append is delayed.
+	harness.InjectFaults(t, c.Nodes[0], map[string]any{"store_delay_ms": delay.Milliseconds(), "store_every_ms": 60_000})
+	if off := timeErrorDuringStartup(t, c); off > delay/6 {
+		t.Errorf("TIME was off by %v", off)
+	}
 }
 
-func restartWithLog(t testing.TB) {
-	t.Helper()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3), Tags: []string{"faults"}})
-	workload.Fill(t, c, "key:", harness.Pick(1_000, 500_000))
-	for _, n := range c.Nodes {
-		n.Kill9()
-		if !testkit.Full() {
-			// The long interval ensures that only one append is delayed.
-			harness.InjectFaults(t, n, map[string]any{"store_delay_ms": 1500, "store_every_ms": 60_000})
+// P4: while all nodes replay a long log, cluster time is off by at most 100 ms.
+func BenchmarkTimeErrorAfterRestart(b *testing.B) {
+	for b.Loop() {
+		c := testkit.StartCluster(b, testkit.ClusterOptions{})
+		workload.Fill(b, c, "key:", 500_000)
+		for _, n := range c.Nodes {
+			n.Kill9()
 		}
+		harness.CheckLatency(b, "error", timeErrorDuringStartup(b, c), 100*time.Millisecond)
 	}
+}
+
+// timeErrorDuringStartup starts the nodes and sends them TIME until one becomes master. It returns
+// the largest difference from the real time. A warning about a clock fails the test.
+func timeErrorDuringStartup(t testing.TB, c *testkit.Cluster) time.Duration {
+	t.Helper()
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	checkTimeDuringStartup(t, c, harness.Pick(250*time.Millisecond, 100*time.Millisecond))
-	for _, n := range c.Nodes {
-		if n.LogContains("wall clock differs from cluster time") || n.LogContains("cluster time differs from") {
-			t.Errorf("%s warned about a correct clock", n.ID)
-		}
-	}
-}
-
-// checkTimeDuringStartup sends TIME to freshly started nodes until one becomes master. Every reply
-// must be within tolerance of the real time.
-func checkTimeDuringStartup(t testing.TB, c *testkit.Cluster, tolerance time.Duration) {
-	t.Helper()
-	start := testkit.Now()
 	var worst time.Duration
 	testkit.Eventually(t, time.Minute, "a master", func() error {
 		// Look for a master before querying, so that the last round of queries includes the master.
 		_, err := c.FindMaster()
 		for _, n := range c.Nodes {
 			off, queryErr := timeError(func() (testkit.Reply, error) { return harness.Query(n, "TIME") })
-			if queryErr == nil && off.Abs() > worst.Abs() {
-				worst = off
+			if queryErr == nil {
+				worst = max(worst, off.Abs())
 			}
 		}
 		return err
 	})
-	t.Logf("master elected after %v; worst TIME error until then: %v", testkit.Now()-start, worst)
-	if worst.Abs() > tolerance {
-		t.Errorf("TIME was off by %v", worst)
+	for _, n := range c.Nodes {
+		if n.LogContains("wall clock differs from cluster time") || n.LogContains("cluster time differs from") {
+			t.Errorf("%s warned about a correct clock", n.ID)
+		}
 	}
+	return worst
 }
 
 // timeError sends a TIME query and returns the smallest clock error that is consistent with the

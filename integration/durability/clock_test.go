@@ -18,7 +18,7 @@ func shiftWall(t testing.TB, n *testkit.Node, ahead time.Duration) {
 // waitGauge waits until a metric differs from want by less than 1.
 func waitGauge(t testing.TB, n *testkit.Node, name string, want float64) {
 	t.Helper()
-	testkit.Eventually(t, 15*time.Second, n.ID+" has "+name, func() error {
+	testkit.Eventually(t, harness.Timeout, n.ID+" has "+name, func() error {
 		got, err := harness.Metric(t, n, name)
 		return errors.Join(err, testkit.Check(got > want-1 && got < want+1, "%s is %v, want %v", name, got, want))
 	})
@@ -45,10 +45,9 @@ func TestWrongWallClockIsReported(t *testing.T) {
 // P4: once a majority of wall clocks have agreed for a minute that cluster time is behind, cluster
 // time steps forward to match them. The step is reported in a warning and a metric.
 func TestAgreedStepIsFollowedAfterAMinute(t *testing.T) {
-	if !testkit.Full() {
-		t.Skip("takes more than a minute")
-	}
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
+	t.Parallel()
+	testkit.SkipIfShort(t)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	i := c.WaitHealthy(harness.Timeout)
 	for _, n := range c.Nodes[:2] {
 		shiftWall(t, n, 10*time.Second)

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
@@ -34,13 +33,8 @@ func TestCorruptLogStopsTheNode(t *testing.T) {
 	corrupt.Start()
 	c.WaitHealthy(harness.Timeout)
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
-	client, err := testkit.Dial(corrupt.Addr(), time.Second)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
 	testkit.Eventually(t, harness.Timeout, "the value is restored", func() error {
-		r, err := client.Do("GET", "role")
+		r, err := harness.Query(corrupt, "GET", "role")
 		if err != nil {
 			return err
 		}

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
@@ -17,7 +16,7 @@ import (
 // state matches the log again.
 func TestFlippedBitStopsTheNode(t *testing.T) {
 	t.Parallel()
-	const every = 200
+	const every = 50
 	c := testkit.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--digest-every", fmt.Sprint(every)}})
 	m := harness.NewRetryClient(t, c)
 	for _, role := range []string{"replica", "master"} {
@@ -34,13 +33,13 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 			})
 			flipped := n.LogLines("faults", "flipped=true")
 			harness.InjectFaults(t, n, map[string]any{"flip": map[string]any{"db": 0, "key": "precious"}})
-			testkit.Eventually(t, 15*time.Second, "the bit is flipped", func() error {
+			testkit.Eventually(t, harness.Timeout, "the bit is flipped", func() error {
 				return testkit.Check(n.LogLines("faults", "flipped=true") > flipped, "not yet")
 			})
 			for i := range 2 * every { // enough writes to pass a checkpoint
 				m.MustDo(t, "SET", fmt.Sprint("k", i), "v")
 			}
-			if code := n.WaitExit(30 * time.Second); code == 0 {
+			if code := n.WaitExit(harness.Timeout); code == 0 {
 				t.Error("corrupt node exited with code 0")
 			}
 			if !n.LogContains("level=ERROR", "this node's state is corrupt", "at log index") {

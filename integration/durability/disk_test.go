@@ -11,24 +11,9 @@ import (
 )
 
 // waitWritesAccepted waits until the master accepts writes.
-func waitWritesAccepted(t testing.TB, c *testkit.Cluster, limit time.Duration) {
+func waitWritesAccepted(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
-	testkit.Eventually(t, limit, "writes are accepted", func() error {
-		i, err := c.FindMaster()
-		if err != nil {
-			return err
-		}
-		client, err := testkit.Dial(c.Nodes[i].Addr(), time.Second)
-		if err != nil {
-			return err
-		}
-		defer client.Close()
-		r, err := client.Do("SET", "k", "v")
-		if err != nil {
-			return err
-		}
-		return testkit.Check(string(r.Text) == "OK", "SET replied %s", r.Text)
-	})
+	harness.DoOnMaster(t, c, "SET", "k", "v")
 }
 
 // P1, P5: while a majority of the disks are below the free space threshold, writes are rejected,
@@ -43,7 +28,7 @@ func TestLowDisks(t *testing.T) {
 	replicas := harness.OtherNodes(c, c.Nodes[lead])
 
 	harness.SetFreeSpace(t, harness.CriticalSpace, replicas[0])
-	testkit.Eventually(t, 15*time.Second, "the replica detects low disk space", func() error {
+	testkit.Eventually(t, harness.Timeout, "the replica detects low disk space", func() error {
 		return testkit.Check(replicas[0].LogContains("disk is almost full"), "not yet")
 	})
 	for range 20 {
@@ -54,10 +39,10 @@ func TestLowDisks(t *testing.T) {
 	harness.SetFreeSpace(t, harness.CriticalSpace, replicas[1])
 	harness.WaitWritesRejected(t, c) // every quorum now includes a full disk
 	harness.SetFreeSpace(t, harness.AmpleSpace, replicas...)
-	waitWritesAccepted(t, c, 15*time.Second)
+	waitWritesAccepted(t, c)
 
 	harness.SetFreeSpace(t, harness.LowSpace, replicas...)
-	testkit.Eventually(t, 15*time.Second, "commands and scripts that add data are rejected", func() error {
+	testkit.Eventually(t, harness.Timeout, "commands and scripts that add data are rejected", func() error {
 		for _, args := range [][]string{{"SET", "k", "v"}, {"EVAL", "return redis.call('SET', 'k', 'v')", "0"}} {
 			if _, err := m.Do(args...); err == nil {
 				return fmt.Errorf("%q succeeded", args)
@@ -67,12 +52,12 @@ func TestLowDisks(t *testing.T) {
 	})
 	m.MustDo(t, "EVAL", "return redis.call('DEL', 'k')", "0")
 	harness.SetFreeSpace(t, harness.AmpleSpace, replicas...)
-	waitWritesAccepted(t, c, 15*time.Second)
+	waitWritesAccepted(t, c)
 
 	m.MustDo(t, "SET", "short", "v", "PX", "1500")
 	harness.SetFreeSpace(t, harness.CriticalSpace, replicas...)
 	harness.WaitWritesRejected(t, c)
-	testkit.Eventually(t, 15*time.Second, "the key expires despite the full disks", func() error {
+	testkit.Eventually(t, harness.Timeout, "the key expires despite the full disks", func() error {
 		r, err := m.Do("GET", "short")
 		if err != nil {
 			return err
@@ -81,9 +66,9 @@ func TestLowDisks(t *testing.T) {
 	})
 
 	harness.SetFreeSpace(t, harness.AmpleSpace, replicas...)
-	waitWritesAccepted(t, c, 15*time.Second)
+	waitWritesAccepted(t, c)
 	for _, n := range replicas {
-		testkit.Eventually(t, 15*time.Second, n.ID+" logs that space is available again", func() error {
+		testkit.Eventually(t, harness.Timeout, n.ID+" logs that space is available again", func() error {
 			return testkit.Check(n.LogContains("disk space has recovered"), "not yet")
 		})
 	}
@@ -101,13 +86,13 @@ func TestSingleNodeWaitsForHungDisk(t *testing.T) {
 	writer.MustDo(t, "SET", "k", "old")
 	sentinel.MustDo(t, "PING")
 	harness.InjectFaults(t, n, map[string]any{"store": "hang"})
-	testkit.Eventually(t, 15*time.Second, "the fault is active", func() error {
+	testkit.Eventually(t, harness.Timeout, "the fault is active", func() error {
 		return testkit.Check(n.LogContains("msg=faults"), "not yet")
 	})
 	if err := writer.Send("SET", "k", "new"); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, 15*time.Second, "the append hangs", func() error {
+	testkit.Eventually(t, harness.Timeout, "the append hangs", func() error {
 		got, err := harness.Metric(t, n, "holdfast_log_append_outstanding_seconds")
 		return errors.Join(err, testkit.Check(got > 0, "no append is outstanding"))
 	})

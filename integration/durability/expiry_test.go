@@ -12,37 +12,47 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P4, P8: 50,000 keys that expire in the same second are removed from every node. Meanwhile, reads
-// of other keys have a p99 below 10 ms.
+// P4: keys that expire in the same second are removed from every node, while other keys are served.
 func TestMassExpiry(t *testing.T) {
-	if !testkit.Full() {
-		t.Skip("measures latency; requires HOLDFAST_FULL=1")
+	t.Parallel()
+	testkit.SkipIfShort(t)
+	massExpiry(t, harness.StartStableCluster(t, testkit.ClusterOptions{}))
+}
+
+// P8: during a mass expiry, reads of other keys have a p99 of at most 10 ms.
+func BenchmarkMassExpiry(b *testing.B) {
+	for b.Loop() {
+		latencies, stored := massExpiry(b, testkit.StartCluster(b, testkit.ClusterOptions{}))
+		if stored != waveSize {
+			b.Fatalf("%d keys before the mass expiry, want %d", stored, waveSize)
+		}
+		harness.CheckLatency(b, "p99", harness.Quantile(latencies, 0.99), 10*time.Millisecond)
 	}
-	const keys, limit = 50_000, 10 * time.Millisecond
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
+}
+
+const waveSize = 50_000
+
+// massExpiry lets waveSize keys expire in the same second. It returns the latencies of the reads
+// around that second, and the number of keys that had not expired when the last one was written.
+func massExpiry(t testing.TB, c *testkit.Cluster) (latencies []time.Duration, stored int64) {
+	t.Helper()
 	m := harness.DialMaster(t, c)
 	m.MustDo(t, "SET", "stays", "here")
 	expireAt := harness.ClusterTime(t, m).Add(8 * time.Second)
-	fillWave(t, m, keys, expireAt)
-	if got := m.MustDo(t, "DBSIZE").Int(); got != keys+1 {
-		t.Fatalf("%d keys before the mass expiry, want %d", got, keys+1)
-	}
+	fillWave(t, m, waveSize, expireAt)
+	stored = m.MustDo(t, "DBSIZE").Int() - 1
 	testkit.Eventually(t, harness.Timeout, "the second before the mass expiry", func() error {
 		left := expireAt.Sub(harness.ClusterTime(t, m))
 		return testkit.Check(left <= time.Second, "%v to go", left)
 	})
-	latencies := readDuring(t, c, 4*time.Second)
-	p99 := harness.Quantile(latencies, 0.99)
-	t.Logf("%d reads during the mass expiry: p99 %v, worst %v", len(latencies), p99, harness.Quantile(latencies, 1))
-	if p99 >= limit {
-		t.Errorf("GET p99 during the mass expiry is %v, want below %v", p99, limit)
-	}
+	latencies = readDuring(t, c, 4*time.Second)
 	for _, n := range c.Nodes {
-		testkit.Eventually(t, 15*time.Second, "all expired keys are removed from "+n.ID, func() error {
+		testkit.Eventually(t, harness.Timeout, "all expired keys are removed from "+n.ID, func() error {
 			got, err := harness.Query(n, "DBSIZE")
 			return errors.Join(err, testkit.Check(got.Int() == 1, "%d keys left", got.Int()-1))
 		})
 	}
+	return latencies, stored
 }
 
 // fillWave writes keys that all expire within the second that begins at expireAt.
@@ -54,7 +64,8 @@ func fillWave(t testing.TB, m *testkit.Client, keys int, expireAt time.Time) {
 			at := strconv.FormatInt(expireAt.UnixMilli()+int64(i), 10)
 			commands = append(commands, []string{"SET", "wave:" + strconv.Itoa(first+i), "session", "PXAT", at})
 		}
-		if _, err := m.Pipeline(commands...); err != nil {
+		replies, err := m.Pipeline(commands...)
+		if err := errors.Join(append(harness.ReplyErrors(replies), err)...); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -10,50 +10,45 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // P1: strace shows that a majority of nodes write a SET to a log file and sync that file before the
-// master replies. Tracing slows the nodes and may cause elections, so the test allows several
-// attempts. A premature reply always fails the test.
+// master replies.
 func TestReplyComesAfterSyncOnMajority(t *testing.T) {
 	t.Parallel()
 	for _, logStore := range []string{"wal", "boltdb"} {
 		t.Run(logStore, func(t *testing.T) {
-			test := t
-			testkit.Retry(t, 6, func(t testing.TB) { replyComesAfterSync(t, test, logStore) })
+			t.Parallel()
+			replyComesAfterSync(t, logStore)
 		})
 	}
 }
 
-func replyComesAfterSync(t, test testing.TB, logStore string) {
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--log-store", logStore}})
-	var tracers []*tracer
+func replyComesAfterSync(t *testing.T, logStore string) {
+	t.Helper()
+	c := testkit.NewCluster(t, testkit.ClusterOptions{OnDisk: true, Args: append(harness.StableFlags(), "--log-store", logStore)})
+	var stops []func() []call
 	for _, n := range c.Nodes {
-		tracers = append(tracers, trace(t, n))
+		stops = append(stops, startTraced(t, n, "read,write,writev,pwrite64,pwritev,fsync,fdatasync,io_submit,io_getevents"))
 	}
-	at := c.WaitHealthy(harness.Timeout)
-	term := harness.MasterTerm(t, c.Nodes[at])
+	at := c.WaitHealthy(2 * harness.Timeout)
 	client := testkit.MustDial(t, c.Nodes[at].Addr())
 	const sets = 20
 	for i := range sets {
 		client.MustDo(t, "SET", fmt.Sprintf("k%d", i), marker(i))
 	}
-	if now := harness.MasterTerm(t, c.Nodes[at]); now != term {
-		t.Fatalf("term changed from %d to %d while tracing", term, now)
-	}
+	client.MustDo(t, "PING") // once this is answered, strace has recorded the last reply
 	var calls [][]call
-	for _, tr := range tracers {
-		calls = append(calls, tr.calls(t))
+	for _, stop := range stops {
+		calls = append(calls, stop())
 	}
 	for i := range sets {
-		if err := syncedBeforeReply(t, c, calls, at, marker(i)); err != nil {
-			test.Error(err)
+		if err := syncedBeforeReply(c, calls, at, marker(i)); err != nil {
+			t.Error(err)
 		}
 	}
 }
@@ -61,13 +56,10 @@ func replyComesAfterSync(t, test testing.TB, logStore string) {
 func marker(i int) string { return fmt.Sprintf("durable-marker-%03d", i) }
 
 // syncedBeforeReply returns an error unless a majority synced the marker before the master replied.
-// Incomplete traces fail only the current attempt.
-func syncedBeforeReply(t testing.TB, c *testkit.Cluster, calls [][]call, master int, marker string) error {
-	t.Helper()
+func syncedBeforeReply(c *testkit.Cluster, calls [][]call, master int, marker string) error {
 	arrival, reply, ok := exchange(calls[master], marker)
 	if !ok {
-		t.Errorf("%s: request or reply is missing from the master's trace", marker)
-		return nil
+		return fmt.Errorf("%s: request or reply is missing from the master's trace", marker)
 	}
 	var synced, late []string
 	for i, list := range calls {
@@ -79,15 +71,8 @@ func syncedBeforeReply(t testing.TB, c *testkit.Cluster, calls [][]call, master 
 			late = append(late, text)
 		}
 	}
-	t.Logf("%s: synced by %v, reply +%.1f ms", marker, synced, (reply-arrival)*1000)
-	switch {
-	case len(synced) > len(calls)/2:
-	case len(synced)+len(late) <= len(calls)/2:
-		t.Errorf("%s: only %v synced it before the reply, %v later", marker, synced, late)
-	default:
-		return fmt.Errorf("%s: only %v had synced it when the reply was sent, %v later", marker, synced, late)
-	}
-	return nil
+	return testkit.Check(len(synced) > len(calls)/2, "%s: only %v had synced it when the reply was sent at +%.1f ms, %v later",
+		marker, synced, (reply-arrival)*1000, late)
 }
 
 // exchange returns the times at which the command containing marker was read from a client
@@ -133,23 +118,17 @@ func TestFilesAreSyncedBeforeReadAfterCrash(t *testing.T) {
 	t.Parallel()
 	for _, logStore := range []string{"wal", "boltdb"} {
 		t.Run(logStore, func(t *testing.T) {
-			c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--log-store", logStore}})
+			t.Parallel()
+			c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, OnDisk: true, Args: []string{"--log-store", logStore}})
 			c.WaitMaster(harness.Timeout)
 			n := c.Nodes[0]
 			testkit.MustDial(t, n.Addr()).MustDo(t, "SET", "k", "v")
 			n.Kill9()
-			out := filepath.Join(t.TempDir(), "trace")
-			n.SetPath(traceWrapper(t, testkit.Binary(t), out))
-			n.Start()
+			stop := startTraced(t, n, "pread64,fsync")
 			c.WaitMaster(harness.Timeout)
-			n.Term(10 * time.Second)
-			testkit.Eventually(t, 10*time.Second, "strace exits", func() error {
-				seen, err := os.ReadFile(out)
-				return testkit.Check(err == nil && strings.Contains(string(seen), "+++ exited"), "%d bytes, %v", len(seen), err)
-			})
 			raft := filepath.Join(n.DataDir, "raft")
 			synced, read := map[string]bool{}, map[string]bool{}
-			for _, k := range readCalls(t, out) {
+			for _, k := range stop() {
 				switch {
 				case k.failed || !strings.HasPrefix(k.target, raft):
 				case k.name == "fsync":
@@ -167,44 +146,27 @@ func TestFilesAreSyncedBeforeReadAfterCrash(t *testing.T) {
 	}
 }
 
-// traceWrapper returns a script that runs binary and writes a trace of its reads and syncs to out.
-func traceWrapper(t testing.TB, binary, out string) string {
+// startTraced starts n under strace, which records the given system calls. The returned function
+// kills the node and returns the calls in order of completion. Unlike attaching to a process, this
+// needs no privilege and misses no thread.
+func startTraced(t testing.TB, n *testkit.Node, names string) (stop func() []call) {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "traced")
-	script := fmt.Sprintf("#!/bin/sh\nexec strace -D -f -ttt -T -y -o '%s' -e trace=pread64,fsync '%s' \"$@\"\n", out, binary)
-	if err := os.WriteFile(path, []byte(script), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
-// tracer is an strace process attached to one node.
-type tracer struct {
-	process *testkit.Process
-	out     string
-}
-
-// trace attaches strace to a running node.
-func trace(t testing.TB, n *testkit.Node) *tracer {
-	t.Helper()
+	testkit.Need(t, "strace")
 	dir := t.TempDir()
-	out := filepath.Join(dir, "trace")
-	p := testkit.NewProcess(t, testkit.Command{
-		Name: "strace-" + n.ID, Path: "/usr/bin/strace", Dir: dir,
-		Args: []string{
-			"-f", "-ttt", "-T", "-y", "-s", "20000", "-o", out,
-			"-e", "trace=read,write,writev,pwrite64,pwritev,fsync,fdatasync,io_submit,io_getevents", "-p", strconv.Itoa(n.Pid()),
-		},
-	})
-	p.Start()
-	testkit.Eventually(t, 20*time.Second, "strace is attached (it must be installed and allowed to trace)", func() error {
-		info, err := os.Stat(out)
-		if err != nil {
-			return err
-		}
-		return testkit.Check(info.Size() > 0 && p.Running(), "nothing traced yet: %s", p.Tail(200))
-	})
-	return &tracer{process: p, out: out}
+	wrapper, out := filepath.Join(dir, "traced"), filepath.Join(dir, "trace")
+	harness.WriteExecutable(t, wrapper, fmt.Appendf(nil,
+		"#!/bin/sh\nexec strace -D -f --seccomp-bpf -ttt -T -y -s 20000 -o '%s' -e trace=%s '%s' \"$@\"\n", out, names, testkit.Binary(t)))
+	n.SetPath(wrapper)
+	n.Start()
+	return func() []call {
+		n.Kill9()
+		exited := regexp.MustCompile(fmt.Sprintf(`(?m)^%d +\S+ \+\+\+ killed`, n.Pid()))
+		testkit.Eventually(t, harness.Timeout, "the trace is complete", func() error {
+			text, err := os.ReadFile(out)
+			return testkit.Check(exited.Match(text[max(0, len(text)-4096):]), "%d bytes, %v", len(text), err)
+		})
+		return readCalls(t, out)
+	}
 }
 
 // call is a completed system call.
@@ -229,14 +191,6 @@ var (
 
 // aioCalls maps each asynchronous I/O opcode to the equivalent system call.
 var aioCalls = map[string]string{"IOCB_CMD_PWRITE": "pwrite64", "IOCB_CMD_FDSYNC": "fdatasync"}
-
-// calls stops the tracer and returns the calls in order of completion.
-func (tr *tracer) calls(t testing.TB) []call {
-	t.Helper()
-	tr.process.Signal(syscall.SIGTERM) // strace detaches and flushes its output
-	tr.process.WaitExit(30 * time.Second)
-	return readCalls(t, tr.out)
-}
 
 // readCalls parses strace output.
 func readCalls(t testing.TB, path string) []call {
@@ -314,6 +268,7 @@ func number(text string) float64 {
 
 // The strace parser distinguishes a timely sync from a late one.
 func TestStraceParser(t *testing.T) {
+	t.Parallel()
 	t.Run("system calls", func(t *testing.T) {
 		checkTraceParser(t, []string{
 			`11 100.000100 read(7<socket:[5]>, "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$4\r\nmark\r\n", 4096) = 30 <0.000010>`,
@@ -345,9 +300,7 @@ func checkTraceParser(t *testing.T, lines []string) {
 	if err := os.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	sleeper := testkit.NewProcess(t, testkit.Command{Name: "sleep", Path: "/bin/sleep", Args: []string{"60"}, Dir: t.TempDir()})
-	sleeper.Start()
-	list := (&tracer{process: sleeper, out: path}).calls(t)
+	list := readCalls(t, path)
 	if len(list) != 5 {
 		t.Fatalf("%d calls read, want 5: %+v", len(list), list)
 	}

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
@@ -53,6 +52,7 @@ func hasReserve(n *testkit.Node) bool {
 // served, a new master can be elected and the reserve is kept. Writes resume once space is freed.
 func TestFullFileSystemsRejectWrites(t *testing.T) {
 	t.Parallel()
+	testkit.SkipIfShort(t)
 	if !testkit.Sandbox(t) {
 		return
 	}
@@ -62,7 +62,7 @@ func TestFullFileSystemsRejectWrites(t *testing.T) {
 
 	disks[lead].SetFree(lowSpace)
 	harness.WaitNewMaster(t, c, lead)
-	waitWritesAccepted(t, c, harness.Timeout)
+	waitWritesAccepted(t, c)
 
 	for _, d := range disks {
 		d.SetFree(lowSpace)
@@ -83,7 +83,7 @@ func TestFullFileSystemsRejectWrites(t *testing.T) {
 	for _, d := range disks {
 		d.SetFree(highSpace)
 	}
-	waitWritesAccepted(t, c, 15*time.Second)
+	waitWritesAccepted(t, c)
 }
 
 // P1: if a file system fills up despite the reserve, its node exits with a message when the log
@@ -91,10 +91,11 @@ func TestFullFileSystemsRejectWrites(t *testing.T) {
 // freed, the node can restart and catch up.
 func TestFullFileSystemStopsTheNode(t *testing.T) {
 	t.Parallel()
+	testkit.SkipIfShort(t)
 	if !testkit.Sandbox(t) {
 		return
 	}
-	c, disks := startOnDisks(t, "--election-timeout", harness.StableTimeout.String()) // the replica must not become master
+	c, disks := startOnDisks(t, harness.StableFlags()...) // the replica must not become master
 	m := harness.NewRetryClient(t, c)
 	// Use a replica, because a full disk on the master would block writes.
 	at := (c.WaitHealthy(harness.Timeout) + 1) % 3

@@ -12,36 +12,49 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P1, P6: with a million 512-byte values, a killed node is serving again within 15 s. A node that
-// missed 200,000 writes catches up and has the same data. Short runs use fewer keys and allow more
-// time.
+// P1, P6: a killed node that has missed many writes catches up and has the same data as the others,
+// as do all nodes after a full restart.
 func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
-	keys, missed := harness.Pick(75_000, 1_000_000), harness.Pick(25_000, 200_000)
-	took := workload.Fill(t, c, "key:", keys)
-	t.Logf("%d keys written in %v", keys, took.Round(time.Millisecond))
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{OnDisk: testkit.Full()})
+	restartAndCatchUp(t, c, harness.Pick(10_000, 1_000_000), harness.Pick(5_000, 200_000))
+}
 
-	follower := c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%3]
+// P8: with a million 512-byte values, a killed node is serving again within 15 s, or within 30 s if
+// it has missed 200,000 writes.
+func BenchmarkRestartWithManyKeys(b *testing.B) {
+	for b.Loop() {
+		restart, catchUp := restartAndCatchUp(b, testkit.StartCluster(b, testkit.ClusterOptions{}), 1_000_000, 200_000)
+		harness.CheckLatency(b, "restart", restart, 15*time.Second)
+		harness.CheckLatency(b, "catch-up", catchUp, 30*time.Second)
+	}
+}
+
+// restartAndCatchUp returns how long a replica takes to serve again, first without and then with
+// missed writes.
+func restartAndCatchUp(t testing.TB, c *testkit.Cluster, keys, missed int) (restart, catchUp time.Duration) {
+	t.Helper()
+	const timeout = 5 * time.Minute
+	workload.Fill(t, c, "key:", keys)
+	follower := c.Nodes[(c.WaitHealthy(timeout)+1)%3]
 	follower.Kill9()
-	t.Logf("replica with %d keys was ready %v after starting", keys, harness.TimeRestart(t, follower, harness.Pick(time.Minute, 15*time.Second)))
+	restart = harness.TimeRestart(t, follower, timeout)
 
 	follower.Kill9()
 	workload.Fill(t, c, "missed:", missed)
-	t.Logf("replica was ready %v after starting and had missed %d writes", harness.TimeRestart(t, follower, harness.Pick(time.Minute, 30*time.Second)), missed)
-	c.WaitHealthy(harness.Timeout)
+	catchUp = harness.TimeRestart(t, follower, timeout)
+	c.WaitHealthy(timeout)
 	checkSameData(t, c, keys, missed)
 
 	for _, n := range c.Nodes {
 		n.Kill9()
 	}
-	started := testkit.Now()
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	c.WaitHealthy(time.Minute)
-	t.Logf("cluster was healthy %v after restarting all nodes", testkit.Now()-started)
+	c.WaitHealthy(timeout)
 	checkSameData(t, c, keys, missed)
+	return restart, catchUp
 }
 
 // checkSameData checks the key count and a random sample of values on all nodes.

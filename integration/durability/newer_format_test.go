@@ -39,6 +39,7 @@ func TestNewerDataDirectoryIsRejected(t *testing.T) {
 		"entry":    {newerEntry, "requires a newer release"},
 	} {
 		t.Run(what, func(t *testing.T) {
+			t.Parallel()
 			cluster := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
 			n := cluster.Nodes[0]
 			m := harness.DialMaster(t, cluster)
