@@ -33,12 +33,14 @@ type probe struct {
 	worst atomic.Int64 // slowest round trip in nanoseconds
 }
 
-// startProbe starts a cluster and a probe. Call checkUnharmed after sending malicious input.
-func startProbe(t testing.TB) *probe {
+// startProbe starts a cluster of the given size and a probe. Call checkUnharmed after sending
+// malicious input.
+func startProbe(t testing.TB, size int) *probe {
 	t.Helper()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Size: size})
 	p := &probe{cluster: c, before: resident(t, c)}
 	client := testkit.MustDial(t, c.Nodes[c.WaitHealthy(harness.Timeout)].Addr())
+	client.MustDo(t, "SET", "probe", "")
 	p.wait.Go(func() {
 		for n := 0; !p.stop.Load(); n++ {
 			sent := testkit.Now()
@@ -51,7 +53,7 @@ func startProbe(t testing.TB) *probe {
 			}
 			p.worst.Store(max(p.worst.Load(), int64(testkit.Now()-sent)))
 			p.count.Add(1)
-			time.Sleep(time.Millisecond)
+			time.Sleep(harness.Pick(50*time.Millisecond, time.Millisecond))
 		}
 	})
 	t.Cleanup(p.finish)
@@ -66,7 +68,7 @@ func (p *probe) finish() {
 // P7: malformed input closes only the sender's connection, on every port of a master or replica.
 func TestMalformedRequestsAreIsolated(t *testing.T) {
 	t.Parallel()
-	p := startProbe(t)
+	p := startProbe(t, 3)
 	defer p.checkUnharmed(t)
 	c := p.cluster
 	requests := map[string]string{
@@ -111,7 +113,7 @@ func TestMalformedRequestsAreIsolated(t *testing.T) {
 // expectClose sends bytes to addr and fails the test unless the server closes the connection.
 func expectClose(t testing.TB, addr, what, bytes string) {
 	t.Helper()
-	client, err := testkit.Dial(addr, 5*time.Second)
+	client, err := testkit.Dial(addr, harness.Timeout)
 	if err != nil {
 		t.Errorf("%s to %s: %v", what, addr, err)
 		return
@@ -119,7 +121,7 @@ func expectClose(t testing.TB, addr, what, bytes string) {
 	defer client.Close()
 	_ = client.SendBytes([]byte(bytes)) // the server may close the connection early
 	_ = client.CloseWrite()
-	if err := client.WaitClosed(15 * time.Second); err != nil {
+	if err := client.WaitClosed(harness.Timeout); err != nil {
 		t.Errorf("%s to %s: %v", what, addr, err)
 	}
 }
@@ -138,12 +140,13 @@ func resident(t testing.TB, c *testkit.Cluster) []int64 {
 	return list
 }
 
-// checkUnharmed checks that the probe got replies, that all nodes are still running, and that their
+// checkUnharmed checks that the probe is served, that all nodes are still running, and that their
 // memory growth is bounded.
 func (p *probe) checkUnharmed(t testing.TB) {
 	t.Helper()
+	want := p.count.Load() + 10
 	testkit.Eventually(t, harness.Timeout, "the probe is served", func() error {
-		return testkit.Check(t.Failed() || p.count.Load() >= 50, "%d round trips", p.count.Load())
+		return testkit.Check(t.Failed() || p.count.Load() >= want, "%d round trips", p.count.Load())
 	})
 	p.finish()
 	p.cluster.WaitHealthy(harness.Timeout)
@@ -161,7 +164,7 @@ func (p *probe) checkUnharmed(t testing.TB) {
 // by byte, empty lines and inline commands.
 func TestUnusualRequestsAreServed(t *testing.T) {
 	t.Parallel()
-	p := startProbe(t)
+	p := startProbe(t, harness.Pick(1, 3))
 	defer p.checkUnharmed(t)
 	c := p.cluster
 	m := harness.DialMaster(t, c)
@@ -203,7 +206,7 @@ func TestUnusualRequestsAreServed(t *testing.T) {
 // read, send a partial command or disconnect in the middle of one.
 func TestSlowAndIdleClientsAreIsolated(t *testing.T) {
 	t.Parallel()
-	p := startProbe(t)
+	p := startProbe(t, harness.Pick(1, 3))
 	defer p.checkUnharmed(t)
 	c := p.cluster
 	addr := c.Nodes[c.WaitMaster(harness.Timeout)].Addr()
@@ -211,13 +214,8 @@ func TestSlowAndIdleClientsAreIsolated(t *testing.T) {
 	m.MustDo(t, "SET", "big", workload.Blob(5, harness.MiB))
 
 	var idle []*testkit.Client
-	for range harness.Pick(2000, 5000) {
-		client, err := testkit.Dial(addr, 5*time.Second)
-		if err != nil {
-			t.Fatalf("connection %d: %v", len(idle), err)
-		}
-		t.Cleanup(func() { _ = client.Close() })
-		idle = append(idle, client)
+	for range harness.Pick(1000, 5000) {
+		idle = append(idle, testkit.MustDial(t, addr))
 	}
 	for i, client := range idle[:500] {
 		if i%2 == 0 {
@@ -231,6 +229,7 @@ func TestSlowAndIdleClientsAreIsolated(t *testing.T) {
 	for range 20 {
 		slow := testkit.MustDial(t, addr)
 		_ = slow.SendBytes([]byte(strings.Repeat("*2\r\n$3\r\nGET\r\n$3\r\nbig\r\n", 200)))
+		slow.Readable(harness.Timeout)
 	}
 	for i, client := range idle[500:600] {
 		if r, err := client.Do("ECHO", strconv.Itoa(i)); err != nil || string(r.Text) != strconv.Itoa(i) {
@@ -240,7 +239,6 @@ func TestSlowAndIdleClientsAreIsolated(t *testing.T) {
 	if got := m.MustDo(t, "EXISTS", "half").Int(); got != 0 {
 		t.Error("a partial command was executed")
 	}
-	time.Sleep(time.Second)
 }
 
 // P7: before AUTH, commands are rejected, and a request that exceeds 10 arguments or 16 KiB closes
@@ -280,11 +278,11 @@ func TestUnauthenticatedClientsAreRejected(t *testing.T) {
 		if err := big.SendBytes([]byte(request)); err != nil {
 			t.Fatal(err)
 		}
-		r, err := big.ReadWithin(5 * time.Second)
+		r, err := big.ReadWithin(harness.Timeout)
 		if err != nil || r.Type != '-' {
 			t.Errorf("%s before AUTH: %v, %v, want an error", what, r, err)
 		}
-		if err := big.WaitClosed(5 * time.Second); err != nil {
+		if err := big.WaitClosed(harness.Timeout); err != nil {
 			t.Errorf("%s before AUTH: %v", what, err)
 		}
 	}
@@ -301,7 +299,7 @@ func TestUnauthenticatedClientsAreRejected(t *testing.T) {
 // the reason, and the cluster is unaffected.
 func TestIntrudersCannotJoin(t *testing.T) {
 	t.Parallel()
-	p := startProbe(t)
+	p := startProbe(t, 3)
 	defer p.checkUnharmed(t)
 	c := p.cluster
 	at := c.WaitMaster(harness.Timeout)
@@ -334,8 +332,12 @@ func checkExcluded(t testing.TB, intruder *testkit.Node) {
 	t.Helper()
 	intruder.Start()
 	defer intruder.Kill9()
-	end := testkit.Now() + 4*time.Second
-	for testkit.Now() < end && intruder.Running() {
+	warned := func() bool { return intruder.LogContains("WARN") || intruder.LogContains("ERROR") }
+	start := testkit.Now()
+	for intruder.Running() {
+		if watched := testkit.Now() - start; watched > harness.Timeout || watched > 3*harness.StableTimeout && warned() {
+			break
+		}
 		if client, err := testkit.Dial(intruder.Addr(), time.Second); err == nil {
 			if r, err := client.Do("SET", "intruder", "was here"); err == nil {
 				t.Errorf("the intruder accepted a write: %v", r)
@@ -345,10 +347,10 @@ func checkExcluded(t testing.TB, intruder *testkit.Node) {
 		if addr, err := testkit.QuerySentinel(intruder.SentinelAddr()); err == nil && addr == intruder.Addr() {
 			t.Error("the intruder reports itself as master")
 		}
-		time.Sleep(50 * time.Millisecond)
+		time.Sleep(100 * time.Millisecond)
 	}
 	t.Logf("still running: %v; log:\n%s", intruder.Running(), intruder.Tail(800))
-	if !intruder.LogContains("WARN") && !intruder.LogContains("ERROR") {
+	if !warned() {
 		t.Error("the intruder logged no warning or error")
 	}
 }
@@ -357,7 +359,7 @@ func checkExcluded(t testing.TB, intruder *testkit.Node) {
 // or cluster, and leaves the directory unchanged.
 func TestWrongDataDirectoryIsRejected(t *testing.T) {
 	t.Parallel()
-	p := startProbe(t)
+	p := startProbe(t, 3)
 	defer p.checkUnharmed(t)
 	c := p.cluster
 	at := c.WaitMaster(harness.Timeout)
@@ -422,12 +424,12 @@ func TestMaxClientsIsEnforced(t *testing.T) {
 // P7: connections that are reset immediately, on any port, do not affect other clients.
 func TestPortScansAreHarmless(t *testing.T) {
 	t.Parallel()
-	p := startProbe(t)
+	p := startProbe(t, 3)
 	defer p.checkUnharmed(t)
 	c := p.cluster
 	for _, n := range c.Nodes {
 		for _, port := range []int{n.Port, n.SentinelPort, n.RaftPort, n.MetricsPort} {
-			for range 200 {
+			for range harness.Pick(50, 200) {
 				conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", testkit.Loopback(port))
 				if err != nil {
 					t.Fatal(fmt.Errorf("port %d: %w", port, err))

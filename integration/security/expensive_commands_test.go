@@ -13,12 +13,29 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P7, P8: small but expensive requests neither delay other clients nor cause an election. The test
-// sends a transaction that scans the database 300 times, and a pipeline of short commands that
-// create long strings. A restarted node does not have to repeat this work.
-func TestExpensiveCommandsDoNotStallClients(t *testing.T) {
+// P7: small but expensive requests hit the work limit and cause no election.
+func TestExpensiveCommandsAreLimited(t *testing.T) {
 	t.Parallel()
-	p := startProbe(t)
+	testkit.SkipIfShort(t)
+	sendExpensiveCommands(t)
+}
+
+// P8: expensive requests hardly delay other clients, and a restarted node does not have to repeat
+// their work. Without the work limit, both would take 15 s.
+func BenchmarkExpensiveCommands(b *testing.B) {
+	for b.Loop() {
+		delay, restart := sendExpensiveCommands(b)
+		harness.CheckLatency(b, "delay", delay, 500*time.Millisecond)
+		harness.CheckLatency(b, "restart", restart, 10*time.Second)
+	}
+}
+
+// sendExpensiveCommands sends a transaction that scans the database 300 times, and a pipeline of
+// short commands that create long strings. It returns the longest delay of another client, and how
+// long a replica then takes to restart.
+func sendExpensiveCommands(t testing.TB) (delay, restart time.Duration) {
+	t.Helper()
+	p := startProbe(t, 3)
 	defer p.checkUnharmed(t)
 	c := p.cluster
 	workload.Fill(t, c, "key:", 50_000)
@@ -51,14 +68,11 @@ func TestExpensiveCommandsDoNotStallClients(t *testing.T) {
 	if err := errors.Join(err, errors.Join(harness.ReplyErrors(replies)...)); err != nil {
 		t.Fatalf("SETRANGE: %.200v", err)
 	}
-	// Without the work limit, other clients would be delayed by 15 s.
-	if worst := time.Duration(p.worst.Load()); testkit.Full() && worst > 500*time.Millisecond {
-		t.Errorf("probe was delayed by %v", worst)
-	}
+	delay = time.Duration(p.worst.Load())
 	if now := c.WaitHealthy(harness.Timeout); now != at {
 		t.Errorf("node %d is master instead of %d", now, at)
 	}
 	replica := c.Nodes[(at+1)%len(c.Nodes)]
 	replica.Kill9()
-	t.Logf("replica was ready %v after starting", harness.TimeRestart(t, replica, harness.Pick(harness.Timeout, 10*time.Second)))
+	return delay, harness.TimeRestart(t, replica, 2*harness.Timeout)
 }

@@ -4,7 +4,6 @@ package security_test
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -21,9 +20,7 @@ func limitedBinary(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "holdfast")
 	text := fmt.Sprintf("#!/bin/sh\nulimit -d %d\nexec %q \"$@\"\n", 500<<10, testkit.Binary(t))
-	if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	harness.WriteExecutable(t, path, []byte(text))
 	return path
 }
 
@@ -96,6 +93,7 @@ func neverRead(t *testing.T, addr string, connections int, commands ...[]string)
 // restart.
 func TestNoRequestKillsANode(t *testing.T) {
 	t.Parallel()
+	testkit.SkipIfShort(t)
 	h := &target{Cluster: testkit.StartCluster(t, testkit.ClusterOptions{
 		Size: harness.Pick(1, 3), Path: limitedBinary(t), Args: []string{"--memory-limit", "400mb", "--election-timeout", "2s"},
 	})}

@@ -15,6 +15,7 @@ import (
 // P7: an application works with least-privilege users on both ports. Each user is unknown on the
 // other port, and the default user is disabled.
 func TestLeastPrivilegeUsers(t *testing.T) {
+	t.Parallel()
 	c := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{
 		"--user", "default off",
 		"--user", "shop on >data ~session* +hello +auth +client +ping +select +get +set +del +exists",
@@ -56,6 +57,7 @@ func TestLeastPrivilegeUsers(t *testing.T) {
 // P7: with the ACL user from docs/reference/users.md, Spring Session can store sessions and receive
 // their events, but cannot access any other keys or channels.
 func TestSpringSessionWithDocumentedUser(t *testing.T) {
+	t.Parallel()
 	rules := harness.Between(t, harness.ReadRepoFile(t, "docs/reference/users.md"), "\nuser web ", "\n")
 	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--user", "web " + rules, "--notify-keyspace-events", "Egx"}})
 	c.WaitHealthy(harness.Timeout)

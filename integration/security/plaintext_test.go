@@ -120,7 +120,7 @@ func findSecrets(t *testing.T, network *testkit.Network, protected bool) map[str
 	}
 	at := &scanner{secrets: names, found: map[string][]string{}}
 	capture := network.Capture()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Network: network, Args: args})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Network: network, Args: args})
 	m := c.WaitHealthy(harness.Timeout)
 	useSecrets(t, c, m, &p)
 	for _, n := range c.Nodes {

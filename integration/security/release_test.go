@@ -99,9 +99,8 @@ func symbols(t testing.TB, binary string) string {
 
 // The release binary contains no fault injection code.
 func TestFaultsAreAbsentFromRelease(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds binaries")
-	}
+	t.Parallel()
+	testkit.SkipIfShort(t)
 	names := faultNames(t)
 	if len(names) < 3 {
 		t.Fatalf("found only %d fault injection functions: %v", len(names), names)

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
@@ -20,6 +19,7 @@ import (
 // new password, so it is rejected until RAFT SECRET is run on the master. No password is logged.
 func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 	t.Parallel()
+	testkit.SkipIfShort(t) // each start derives a key with Argon2
 	dir := t.TempDir()
 	file := func(i int) string { return filepath.Join(dir, fmt.Sprintf("n%d.conf", i+1)) }
 	edit := func(i int, password string) {
@@ -35,7 +35,7 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 	at := c.WaitHealthy(harness.Timeout)
 	for _, i := range []int{(at + 1) % 3, (at + 2) % 3, at} {
 		edit(i, "second-password")
-		if code := c.Nodes[i].Term(10 * time.Second); code != 0 {
+		if code := c.Nodes[i].Term(harness.Timeout); code != 0 {
 			t.Fatalf("%s exited with code %d", c.Nodes[i].ID, code)
 		}
 		c.Nodes[i].Start()
@@ -99,14 +99,24 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 // replica. No write is lost, no command fails and the master does not change.
 func TestSecretRotationUnderLoad(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	at := c.WaitHealthy(harness.Timeout)
 	master := c.Nodes[at]
-	groups := []*workload.Writers{
-		workload.StartWriters(t, c, 4, "master"),
-		workload.StartWritersWith(t, 4, "replica", func(int) workload.Client { return &harness.NodeClient{Addr: c.Nodes[(at+1)%3].Addr()} }),
+	var groups []*workload.Writers
+	for _, n := range []*testkit.Node{master, c.Nodes[(at+1)%3]} {
+		groups = append(groups, workload.StartWritersWith(t, 4, n.ID, func(int) workload.Client {
+			return workload.Paced{Client: &harness.NodeClient{Addr: n.Addr()}}
+		}))
 	}
 	for i := range 10 {
+		for _, ws := range groups {
+			for _, w := range ws.All {
+				testkit.Eventually(t, harness.Timeout, "the writers make progress", func() error {
+					r, err := harness.Query(master, "EXISTS", fmt.Sprint(w.Key, 3*(i+1)))
+					return errors.Join(err, testkit.Check(r.Int() == 1, "%s is behind", w.Key))
+				})
+			}
+		}
 		if got := string(harness.MustQuery(t, master, "RAFT", "SECRET", fmt.Sprint("secret ", i)).Text); got != "OK" {
 			t.Errorf("change %d: %s", i, got)
 		}
@@ -118,9 +128,6 @@ func TestSecretRotationUnderLoad(t *testing.T) {
 			if len(w.Errors) > 0 {
 				t.Errorf("%s: %v", w.Key, w.Errors)
 			}
-		}
-		if ws.Acknowledged() < 100 {
-			t.Errorf("%s: only %d writes", ws.Prefix, ws.Acknowledged())
 		}
 	}
 	if got := c.WaitHealthy(harness.Timeout); got != at {

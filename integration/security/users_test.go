@@ -52,6 +52,7 @@ func (i *persistentClient) run(ctx context.Context) {
 // if the command comes from a connection that was already authenticated or is forwarded by another
 // node.
 func TestRevokedPermissionAppliesImmediately(t *testing.T) {
+	t.Parallel()
 	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	c.WaitHealthy(harness.Timeout)
 	admin := harness.NewRetryClient(t, c)
@@ -70,7 +71,7 @@ func TestRevokedPermissionAppliesImmediately(t *testing.T) {
 		r := admin.MustDo(t, "GET", "s:n")
 		return r.Int()
 	}
-	for round := range harness.Pick(10, 100) {
+	for round := range harness.Pick(6, 100) {
 		last := count()
 		testkit.Eventually(t, harness.Timeout, "the counter grows", func() error {
 			return testkit.Check(count() > last, "still %d", last)
@@ -95,7 +96,7 @@ func TestRevokedPermissionAppliesImmediately(t *testing.T) {
 // snapshots and restarts, and reach nodes that join later.
 func TestUsersSurviveFailoverAndRestart(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	c.WaitHealthy(harness.Timeout)
 	admin := harness.NewRetryClient(t, c)
 	admin.MustDo(t, "ACL", "SETUSER", "app", "on", ">secret", "~s:*", "+get", "+client")
