@@ -19,6 +19,7 @@ import (
 
 // The parser counts complete replies regardless of how the stream is split into reads.
 func TestParserCountsRepliesAcrossReads(t *testing.T) {
+	t.Parallel()
 	stream := "+OK\r\n:1\r\n$3\r\nabc\r\n$0\r\n\r\n$5\r\n\r\n$1\n\r\n+PONG\r\n*3\r\n$1\r\na\r\n:1\r\n$0\r\n\r\n+OK\r\n"
 	for size := 1; size <= len(stream); size++ {
 		var p parser
@@ -37,6 +38,7 @@ func TestParserCountsRepliesAcrossReads(t *testing.T) {
 
 // Error replies and malformed or unexpected replies fail the measurement.
 func TestParserRejectsBadReplies(t *testing.T) {
+	t.Parallel()
 	for _, stream := range []string{"-READONLY no\r\n", "$-1\r\n", "\r\n", "$x\r\n", "*0\r\n", "*1\r\n*1\r\n", strings.Repeat("+", 2*maxLine)} {
 		var p parser
 		if err := p.feed([]byte(stream)); err == nil {
@@ -47,6 +49,7 @@ func TestParserRejectsBadReplies(t *testing.T) {
 
 // Invalid flags are rejected, and the defaults select all default systems and commands.
 func TestOptions(t *testing.T) {
+	t.Parallel()
 	for _, args := range []string{"-pipelines 0", "-pipelines x", "-commands DEL", "-systems redis", "-rounds 0", "-connections -1", "-duration 0s"} {
 		if _, err := parseOptions(strings.Fields(args), io.Discard); err == nil {
 			t.Errorf("%s was accepted", args)
@@ -61,6 +64,7 @@ func TestOptions(t *testing.T) {
 // The load generator keeps one pipeline in flight per connection, sends the configured commands and
 // does not count WAITs as commands.
 func TestLoadCountsCommands(t *testing.T) {
+	t.Parallel()
 	for _, host := range []string{"127.0.0.1", "::1"} {
 		t.Run(host, func(t *testing.T) { loadCounts(t, echoOK(t, host)) })
 	}
@@ -77,11 +81,13 @@ func loadCounts(t *testing.T, addr string) {
 	if err := l.begin(); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.run(200*time.Millisecond, true); err != nil {
-		t.Fatal(err)
+	for l.done < 100 {
+		if err := l.run(time.Millisecond, true); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if l.done == 0 || l.done%4 != 0 {
-		t.Errorf("counted %d commands, want a positive multiple of 4", l.done)
+	if l.done%4 != 0 {
+		t.Errorf("counted %d commands, want a multiple of 4", l.done)
 	}
 	if got := l.hist.TotalCount(); got != l.done {
 		t.Errorf("%d latencies for %d commands", got, l.done)
@@ -92,6 +98,7 @@ func loadCounts(t *testing.T, addr string) {
 }
 
 func TestLoadReportsClosedConnections(t *testing.T) {
+	t.Parallel()
 	var cfg net.ListenConfig
 	listener, err := cfg.Listen(t.Context(), "tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -112,7 +119,7 @@ func TestLoadReportsClosedConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(l.close)
-	if err := errors.Join(l.begin(), l.run(time.Second, true)); err == nil {
+	if err := errors.Join(l.begin(), l.run(time.Minute, true)); err == nil {
 		t.Error("load succeeded although the server closed the connection")
 	}
 }
@@ -152,6 +159,7 @@ func replyOK(conn net.Conn) {
 
 // The report shows the median round and Holdfast's throughput relative to each system.
 func TestReportShowsMedianAndRatio(t *testing.T) {
+	t.Parallel()
 	var all []result
 	set := cell{"SET", 50, 1}
 	for _, n := range []float64{100, 5000, 200} {
@@ -173,6 +181,7 @@ func TestReportShowsMedianAndRatio(t *testing.T) {
 // The confidence interval of the median matches published sign test tables. For small samples it is
 // the full range.
 func TestMedianInterval(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		n                 int
 		middle, low, high float64
@@ -191,6 +200,7 @@ func TestMedianInterval(t *testing.T) {
 
 // Ratios are computed per pair of runs, so variations in machine speed cancel out.
 func TestPairedComparison(t *testing.T) {
+	t.Parallel()
 	var all []result
 	loads := cells([]string{"SET", "GET"}, []int{50}, []int{1})
 	for _, slow := range []float64{1, 3, 2} {
@@ -211,6 +221,7 @@ func TestPairedComparison(t *testing.T) {
 // host.guard turns a helper's call to Fatal into an error, and host.close runs the cleanups in
 // reverse order.
 func TestHostGuardsAndCleansUp(t *testing.T) {
+	t.Parallel()
 	h := newHost(io.Discard)
 	var undone []int
 	h.Cleanup(func() { undone = append(undone, 1) })
@@ -230,6 +241,7 @@ func TestHostGuardsAndCleansUp(t *testing.T) {
 
 // The session load defaults match the documentation, and invalid flags are rejected.
 func TestSessionOptions(t *testing.T) {
+	t.Parallel()
 	progress, err := os.Create(filepath.Join(t.TempDir(), "progress"))
 	if err != nil {
 		t.Fatal(err)
@@ -256,6 +268,7 @@ func TestSessionOptions(t *testing.T) {
 // The proxy delivers data intact and in order after the delay. When one side closes its connection,
 // the proxy closes the other.
 func TestDelayProxy(t *testing.T) {
+	t.Parallel()
 	const roundTrip = 20 * time.Millisecond
 	_, port, err := net.SplitHostPort(echoOK(t, "127.0.0.1"))
 	if err != nil {
@@ -302,6 +315,7 @@ func TestDelayProxy(t *testing.T) {
 
 // The leases subcommand rejects invalid flags and reports the speedup over paired rounds.
 func TestLeaseComparison(t *testing.T) {
+	t.Parallel()
 	opts, err := parseLeases(strings.Fields("-rounds 3"), io.Discard)
 	if err != nil || len(opts.cells) != 6 || opts.rounds != 3 {
 		t.Fatalf("%+v, %v", opts, err)

@@ -89,7 +89,8 @@ func (d *delayProxy) open(h *host, nodes []*testkit.Node) {
 }
 
 func (d *delayProxy) run() {
-	runtime.LockOSThread() // the thread exits with this goroutine
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread() // if the thread exited, the servers that it started would be killed
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
 	buf := make([]byte, readBytes)
 	for !d.stopped.Load() {

@@ -20,6 +20,7 @@ func TestMain(m *testing.M) { os.Exit(testkit.Main(m)) }
 
 // The baseline is Redis 7.0 or else the oldest Redis, whatever the order of the PATH.
 func TestBaselineComesFirst(t *testing.T) {
+	t.Parallel()
 	server := func(product string, version ...int) testkit.RedisBinary {
 		return testkit.RedisBinary{Product: product, Version: version}
 	}
@@ -34,6 +35,7 @@ func TestBaselineComesFirst(t *testing.T) {
 }
 
 func TestSectionOptions(t *testing.T) {
+	t.Parallel()
 	for _, args := range []string{"speed", "memory,", "memory -scale 0", "memory -rounds -1", "memory now"} {
 		if _, _, err := parseSections(strings.Fields(args), io.Discard); err == nil {
 			t.Errorf("%s was accepted", args)
@@ -45,6 +47,7 @@ func TestSectionOptions(t *testing.T) {
 }
 
 func TestFailedSectionDoesNotStopOthers(t *testing.T) {
+	t.Parallel()
 	failure := errors.New("no master")
 	var out strings.Builder
 	err := runSections([]section{
@@ -61,6 +64,7 @@ func TestFailedSectionDoesNotStopOthers(t *testing.T) {
 // The commands that become due during a stall are all sent, and their latency includes the wait. A
 // closed loop would send one command and record one slow reply.
 func TestOpenLoopCountsQueueing(t *testing.T) {
+	t.Parallel()
 	const stall, offered, rate = 300 * time.Millisecond, 100 * time.Millisecond, 2000
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -95,6 +99,7 @@ func TestOpenLoopCountsQueueing(t *testing.T) {
 
 // Every command of saddLarge adds a member, even after the prebuilt requests would have repeated.
 func TestLargeSetKeepsGrowing(t *testing.T) {
+	t.Parallel()
 	c := cell{saddLarge, 2, 4}
 	opts := options{size: 1, keys: 10, cells: []cell{c}}
 	sys := system{addr: testkit.StartRedis(t).Addr(), ops: writeOps()}
@@ -121,6 +126,7 @@ func TestLargeSetKeepsGrowing(t *testing.T) {
 // The consumer workload acknowledges the entries that it reads, and keeps both the stream and the
 // group's backlog at their initial lengths.
 func TestConsumersKeepUp(t *testing.T) {
+	t.Parallel()
 	s := stream{shortStream}
 	c := cell{s.ops()[0].name, 2, 4}
 	opts := options{size: 1, keys: 10, streams: []stream{s}}
@@ -152,6 +158,7 @@ func TestConsumersKeepUp(t *testing.T) {
 
 // The sections that measure single processes run to completion and print their tables.
 func TestMemorySectionsRun(t *testing.T) {
+	t.Parallel()
 	for name, want := range map[string]string{
 		"memory":      "| during a collection |",
 		"connections": "| 3 connections, pipeline 16 |",

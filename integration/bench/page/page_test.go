@@ -15,6 +15,7 @@ const repository = "../../.."
 
 // The tables and charts in the documentation show the saved results.
 func TestDocumentIsCurrent(t *testing.T) {
+	t.Parallel()
 	if *rewrite {
 		if err := Update(repository); err != nil {
 			t.Fatal(err)
@@ -30,6 +31,7 @@ func TestDocumentIsCurrent(t *testing.T) {
 }
 
 func TestChartsAreWellFormed(t *testing.T) {
+	t.Parallel()
 	r, err := load(repository)
 	if err != nil || len(r.generate().charts) == 0 {
 		t.Fatalf("no charts: %v", err)
@@ -50,6 +52,7 @@ func TestChartsAreWellFormed(t *testing.T) {
 
 // Saving a section updates its tables and its chart, and keeps the other sections and the prose.
 func TestSaveReplacesOneSection(t *testing.T) {
+	t.Parallel()
 	root := t.TempDir()
 	for _, dir := range []string{resultsDir, "docs/images"} {
 		os.MkdirAll(filepath.Join(root, dir), 0o700)
@@ -90,6 +93,7 @@ func expect(t *testing.T, text string, wants ...string) {
 // A ratio refers to the baseline's result for the same workload. Problems and reduced sizes are
 // disclosed.
 func TestRatiosReferToBaseline(t *testing.T) {
+	t.Parallel()
 	row := func(system string, pipeline, perSecond int, problem string) Throughput {
 		return Throughput{System: system, Command: "SET", Pipeline: pipeline, PerSecond: perSecond, Rounds: []int{perSecond}, Problem: problem}
 	}
@@ -108,6 +112,7 @@ func TestRatiosReferToBaseline(t *testing.T) {
 // Memory counts as released only once it stays below the threshold, and growth ignores the first
 // cycle.
 func TestTimelineVerdicts(t *testing.T) {
+	t.Parallel()
 	timeline := func(system string, mebibytes ...int64) Timeline {
 		line := Timeline{System: system}
 		for i, n := range mebibytes {

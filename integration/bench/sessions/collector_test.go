@@ -12,6 +12,7 @@ const ms = time.Millisecond
 // the kill window. Commands that completed earlier or were scheduled later do not, even if they are
 // slow.
 func TestKillWindowIsReportedSeparately(t *testing.T) {
+	t.Parallel()
 	for _, k := range []struct {
 		due, done time.Duration
 		within    bool
@@ -42,6 +43,7 @@ func TestKillWindowIsReportedSeparately(t *testing.T) {
 // Reply gaps are measured separately for reads and writes, from one fault to the next. A node
 // restart does not count as a fault.
 func TestGapsAfterFaults(t *testing.T) {
+	t.Parallel()
 	c := newCollector(0, Options{Duration: 10 * time.Second, Rate: 1})
 	c.answered(write, 900*ms, 950*ms)
 	c.begin("kill", killed, 1000*ms)
@@ -68,6 +70,7 @@ func TestGapsAfterFaults(t *testing.T) {
 // The report shows latencies, faults and per-second statistics around each fault. Failures checks
 // the results against the limits.
 func TestReportOutputAndLimits(t *testing.T) {
+	t.Parallel()
 	o := Options{Sessions: 2, Connections: 1, Rate: 1, Duration: 20 * time.Second, TTL: time.Minute, Kill: true, Handover: HandoverNone, Seed: 7}
 	c := newCollector(0, o)
 	for i := range 20 {
@@ -111,6 +114,7 @@ func TestReportOutputAndLimits(t *testing.T) {
 // An abandoned command fails the run. It is not a correctness violation, because a busy machine can
 // cause it.
 func TestAbandonedCommandIsNotViolation(t *testing.T) {
+	t.Parallel()
 	o := Options{Rate: 1, Duration: time.Second}
 	col := newCollector(0, o)
 	col.giveUp(0)
@@ -126,6 +130,7 @@ func TestAbandonedCommandIsNotViolation(t *testing.T) {
 // Commands that overlap a disk stall are counted separately, whether they complete during or after
 // it.
 func TestDiskStallsAreReportedSeparately(t *testing.T) {
+	t.Parallel()
 	c := newCollector(0, Options{Rate: 1, Duration: time.Second})
 	c.startProbe(100 * ms)
 	c.answered(write, 90*ms, 105*ms)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 )
 
 // fake is an in-memory string server that also acts as its own Sentinel. Tests can override its
@@ -19,7 +20,8 @@ type fake struct {
 	mu struct {
 		sync.Mutex
 
-		keys map[string]string
+		keys    map[string]string
+		renewed map[string]time.Time // when each key's TTL was last set
 		// override is called for each data command. If it returns true, its reply is used instead
 		// of the normal one. An empty reply closes the connection.
 		override func(args []string) (string, bool)
@@ -36,7 +38,7 @@ func newFake(t *testing.T) *fake {
 	t.Cleanup(func() { _ = l.Close() })
 	f := &fake{}
 	f.host, f.port, _ = net.SplitHostPort(l.Addr().String())
-	f.mu.keys = map[string]string{}
+	f.mu.keys, f.mu.renewed = map[string]string{}, map[string]time.Time{}
 	go func() {
 		for {
 			conn, err := l.Accept()
@@ -108,7 +110,7 @@ func (f *fake) data(args []string) string {
 	}
 	switch args[0] {
 	case "SET":
-		f.mu.keys[args[1]] = args[2]
+		f.mu.keys[args[1]], f.mu.renewed[args[1]] = args[2], time.Now()
 		return "+OK\r\n"
 	case "GET":
 		return bulk(args[1])
@@ -126,8 +128,10 @@ func (f *fake) data(args []string) string {
 	switch args[0] {
 	case "DEL":
 		delete(f.mu.keys, args[1])
+	case "EXPIRE":
+		f.mu.renewed[args[1]] = time.Now()
 	case "PTTL":
-		return ":1800000\r\n"
+		return fmt.Sprintf(":%d\r\n", (small().TTL - time.Since(f.mu.renewed[args[1]])).Milliseconds())
 	}
 	if ok {
 		return ":1\r\n"

@@ -45,6 +45,7 @@ func wantFound(t *testing.T, b *model, substrings ...string) {
 // A read must return the acknowledged version before the expire time and null after it. Within a
 // second of the expire time, either is accepted.
 func TestModelChecksReads(t *testing.T) {
+	t.Parallel()
 	v := newValues(1)
 	for _, k := range []struct {
 		name  string
@@ -72,6 +73,7 @@ func TestModelChecksReads(t *testing.T) {
 
 // Reading an old version after a newer one was acknowledged is reported as a lost write.
 func TestModelDetectsLostWrites(t *testing.T) {
+	t.Parallel()
 	b := newTestModel(1)
 	b.set(random()).onReply(status("OK"), at(time.Second))
 	b.get(random()).onReply(bulk(b.values.value(0, 1)), at(2*time.Second))
@@ -80,6 +82,7 @@ func TestModelDetectsLostWrites(t *testing.T) {
 
 // The replies to EXPIRE and DEL reveal whether the session existed.
 func TestModelChecksWrites(t *testing.T) {
+	t.Parallel()
 	b := newTestModel(2)
 	b.expire(random()).onReply(number(1), at(30*time.Second))
 	wantFound(t, b)
@@ -103,6 +106,7 @@ func TestModelChecksWrites(t *testing.T) {
 
 // Deleted sessions are replaced by new ones with different keys.
 func TestLoginsFillTheQuota(t *testing.T) {
+	t.Parallel()
 	b := newTestModel(3)
 	b.del(random()).onReply(number(1), at(time.Second))
 	gone := b.ended[0]
@@ -120,6 +124,7 @@ func TestLoginsFillTheQuota(t *testing.T) {
 
 // Every value in an MGET reply is checked, even if several of the sessions are gone.
 func TestMGETChecksEveryValue(t *testing.T) {
+	t.Parallel()
 	b := newTestModel(4)
 	cmd := b.mget(random())
 	reply := testkit.Reply{Type: '*', Elems: []testkit.Reply{missing(), bulk(b.values.value(1, 1)), missing(), bulk("x")}}
@@ -133,6 +138,7 @@ func TestMGETChecksEveryValue(t *testing.T) {
 // A session is retired after a write with an unknown outcome. The final check accepts either
 // outcome of that write but nothing else.
 func TestModelAllowsEitherOutcome(t *testing.T) {
+	t.Parallel()
 	v := newValues(1)
 	for _, k := range []struct {
 		name   string
@@ -165,6 +171,7 @@ func TestModelAllowsEitherOutcome(t *testing.T) {
 
 // After a login with an unknown outcome, the key is either absent or holds the first version.
 func TestLoginsMayBeInDoubt(t *testing.T) {
+	t.Parallel()
 	v := newValues(1)
 	for want, reply := range map[string]testkit.Reply{"": missing(), " ": bulk(v.value(0, 1)), "unrecognized": bulk("x")} {
 		b := newModels(Options{Sessions: 1, Connections: 1, TTL: time.Minute, Seed: 1})[0]
@@ -180,6 +187,7 @@ func TestLoginsMayBeInDoubt(t *testing.T) {
 
 // The final check detects lost sessions, wrong or missing TTLs, and deleted sessions that reappear.
 func TestFinalChecks(t *testing.T) {
+	t.Parallel()
 	for _, k := range []struct {
 		name  string
 		value testkit.Reply
@@ -213,6 +221,7 @@ func TestFinalChecks(t *testing.T) {
 
 // Every session belongs to exactly one connection.
 func TestModelsDoNotOverlap(t *testing.T) {
+	t.Parallel()
 	all := newModels(Options{Sessions: 10, Connections: 3, TTL: time.Second})
 	sum, seen := 0, map[string]bool{}
 	for _, b := range all {

@@ -55,6 +55,7 @@ func drive(t *testing.T, f *fake, o Options) *Report {
 
 // A correct server produces no failures, and every scheduled command is answered.
 func TestGoodServerPasses(t *testing.T) {
+	t.Parallel()
 	o := small()
 	r := drive(t, newFake(t), o)
 	if failures := r.Failures(Limits{P99: time.Minute, Answered: 1}); len(failures) > 0 {
@@ -68,6 +69,7 @@ func TestGoodServerPasses(t *testing.T) {
 // Latency is measured from the scheduled time, so a stall affects every command scheduled during
 // it, not only those in flight.
 func TestNoCoordinatedOmission(t *testing.T) {
+	t.Parallel()
 	o := small()
 	f := newFake(t)
 	var first atomic.Int64
@@ -97,6 +99,7 @@ func TestNoCoordinatedOmission(t *testing.T) {
 
 // Rejected commands are retried until they succeed, and none is left in doubt.
 func TestRejectedCommandsAreRetried(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	var n atomic.Int64
 	o := small()
@@ -115,6 +118,7 @@ func TestRejectedCommandsAreRetried(t *testing.T) {
 // If the connection closes without a reply, reads are retried and writes are marked in doubt. The
 // model accepts either outcome of those writes.
 func TestClosedConnectionsLeaveWritesInDoubt(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	var n atomic.Int64
 	f.setOverride(func([]string) (string, bool) { return "", n.Add(1)%10 == 0 && n.Load() > 20 })
@@ -134,6 +138,7 @@ func TestClosedConnectionsLeaveWritesInDoubt(t *testing.T) {
 // A lost connection leaves writes in doubt during the fill phase but is harmless during
 // verification. Rejected commands are retried, and any other error aborts the phase.
 func TestBatchClientReconnects(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	var n atomic.Int64
 	f.setOverride(func(args []string) (string, bool) {
@@ -183,6 +188,7 @@ func TestBatchClientReconnects(t *testing.T) {
 
 // The model detects a server that acknowledges writes without storing them.
 func TestDroppedWritesAreDetected(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	var n atomic.Int64
 	f.setOverride(func(args []string) (string, bool) { return "+OK\r\n", args[0] == "SET" && n.Add(1) > 20 })
@@ -195,6 +201,7 @@ func TestDroppedWritesAreDetected(t *testing.T) {
 
 // An unexpected error reply fails the run and appears in the failure message.
 func TestErrorRepliesFailTheRun(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	f.setOverride(func(args []string) (string, bool) { return "-OOM out of memory\r\n", args[0] == "EXPIRE" })
 	r := drive(t, f, small())
@@ -204,6 +211,7 @@ func TestErrorRepliesFailTheRun(t *testing.T) {
 }
 
 func TestCheckTransferSupport(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
 	const spec = "*1\r\n*2\r\n$13\r\nraft|transfer\r\n:-2\r\n"
 	for _, reply := range []string{spec, "*1\r\n*-1\r\n", "*1\r\n$-1\r\n", "-ERR unknown command\r\n"} {
@@ -216,6 +224,7 @@ func TestCheckTransferSupport(t *testing.T) {
 
 // No faults are injected after the run is canceled.
 func TestNoFaultsAfterCancel(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	o := small()
@@ -229,6 +238,7 @@ func TestNoFaultsAfterCancel(t *testing.T) {
 // Progress output has one status line per second and one line per event. On a terminal, each status
 // line overwrites the previous one.
 func TestProgressLines(t *testing.T) {
+	t.Parallel()
 	for _, live := range []bool{false, true} {
 		col := newCollector(0, Options{Rate: 3, Duration: 10 * time.Second})
 		var out bytes.Buffer
