@@ -92,7 +92,8 @@ func composeSetup(t testing.TB) setup {
 }
 
 // startSetup starts each node on a separate host with the documented address and a private root
-// directory. The test runs on a fourth host.
+// directory. The test runs on a fourth host. Only the election timeout differs from the
+// documentation, so that a busy machine causes no failover.
 func startSetup(t testing.TB, d setup) *deployment.System {
 	t.Helper()
 	network := testkit.NewNetworkOf(t, d.hosts...)
@@ -103,6 +104,7 @@ func startSetup(t testing.TB, d setup) *deployment.System {
 	s := &deployment.System{Name: d.name}
 	for i, c := range d.nodes {
 		c.Host, c.Dir, c.Root = network.Host(i), t.TempDir(), filepath.Join(d.disks, d.hosts[i])
+		c.Env = append(slices.Clip(c.Env), "HOLDFAST_ELECTION_TIMEOUT="+harness.StableTimeout.String())
 		harness.WriteExecutable(t, filepath.Join(c.Root, harness.InstalledBinary), binary)
 		for path, text := range d.files {
 			harness.WriteExecutable(t, filepath.Join(c.Root, path), []byte(text))
