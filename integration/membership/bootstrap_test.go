@@ -215,7 +215,9 @@ func TestKillsDuringBootstrap(t *testing.T) {
 // waiting to bootstrap.
 func TestReplicaOfJoinsRunningNode(t *testing.T) {
 	t.Parallel()
-	args := append(harness.StableFlags(), "--masterauth", "m") // the second node must remain a replica
+	// The second node must remain a replica. Joining takes many election timeouts, so the timeout is
+	// shorter than that of a stable cluster.
+	args := []string{"--election-timeout", "1s", "--cluster-secret", "secret-of-all-three-nodes"}
 	first := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, JoinByReplicaof: true, Args: args}).Nodes[0]
 	second := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, JoinByReplicaof: true, Args: args}).Nodes[0]
 	redis := testkit.StartRedis(t)
