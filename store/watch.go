@@ -7,9 +7,19 @@ const absent = 1 << 63
 // Version returns the version that WATCH records for a key. See Unchanged.
 func (r *Reader) Version(key []byte) uint64 {
 	if e := r.Peek(key); e != nil {
-		return max(r.store.dbs[r.db].epoch, e.version)
+		return r.watchVersion(e)
 	}
 	return absent | r.store.sys.Ops
+}
+
+// watchVersion returns the version of an existing key. A hash changes as soon as a field expires,
+// even though its stored version stays the same until the field is removed.
+func (r *Reader) watchVersion(e *Entry) uint64 {
+	version := max(r.store.dbs[r.db].epoch, e.version)
+	if e.pruned != nil {
+		return mix(version+golden*uint64(e.pruned.elements)) &^ absent
+	}
+	return version
 }
 
 // Versions returns the version of each key, as reported by Version. It returns nil if the lookups
@@ -32,7 +42,7 @@ func (r *Reader) Versions(keys [][]byte) []uint64 {
 func (r *Reader) Unchanged(key []byte, version uint64) bool {
 	hash := r.store.seeds.hash(key)
 	if e := r.lookup(hash, key); e != nil {
-		return max(r.store.dbs[r.db].epoch, e.version) == version
+		return r.watchVersion(e) == version
 	}
 	// If the key was created and removed in the meantime, lastRemoval returns a higher operation
 	// number.

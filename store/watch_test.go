@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -50,6 +51,31 @@ func TestWatchOfAbsentKeyIgnoresOlderKeys(t *testing.T) {
 		s.View(1, 0, func(r *store.Reader) {
 			if got := r.Unchanged(name, version); got != tt.want {
 				t.Errorf("%s: Unchanged = %v, want %v", tt.what, got, tt.want)
+			}
+		})
+	}
+}
+
+// P4: a watched hash changes when a field expires, not only when the field is removed. Replicas and
+// local reads do not wait for the removal.
+func TestWatchSeesExpiredFieldsBeforeTheirRemoval(t *testing.T) {
+	s, key := store.New(1), []byte("k")
+	command(s, func(tx *store.Tx) {
+		h := tx.Hash(nil)
+		for _, expireTime := range []int64{0, 1000, 2000} {
+			h.Set(collection.Field{Name: fmt.Append(nil, expireTime), ExpireTime: expireTime})
+		}
+		tx.Set(key, store.CollectionValue(store.TypeHash, h.Body()), 0)
+	})
+	for _, tt := range []struct {
+		watch, exec int64
+		want        bool
+	}{{500, 900, true}, {500, 1500, false}, {1500, 1900, true}, {1500, 2500, false}} {
+		var version uint64
+		s.View(tt.watch, 0, func(r *store.Reader) { version = r.Version(key) })
+		s.View(tt.exec, 0, func(r *store.Reader) {
+			if got := r.Unchanged(key, version); got != tt.want {
+				t.Errorf("from %d to %d ms: Unchanged = %v, want %v", tt.watch, tt.exec, got, tt.want)
 			}
 		})
 	}
