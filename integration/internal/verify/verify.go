@@ -109,6 +109,7 @@ func All() []Definition {
 		{"stream", func() Workload { return new(streamWorkload) }},
 		{"lock", func() Workload { return new(lockWorkload) }},
 		{"expiry", func() Workload { return new(expiryWorkload) }},
+		{"watch", func() Workload { return new(watchWorkload) }},
 		{"sessions", func() Workload { return sessionsWorkload{} }},
 		{"cache", func() Workload { return new(cacheWorkload) }},
 		{"events", func() Workload { return new(eventsWorkload) }},
