@@ -133,7 +133,7 @@ func (s *server) status() (*status.Cluster, error) {
 // nodes directly, so it takes no time. It returns nil if there is no master.
 func (c *cluster) master() *server {
 	for _, s := range c.servers {
-		if !s.silent() && s.life.node != nil && s.life.node.State().Writable {
+		if s.writable() {
 			return s
 		}
 	}

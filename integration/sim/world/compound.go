@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"time"
-
-	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // compoundFaults are sequences of faults aimed at states that independent faults rarely reach.
@@ -18,7 +16,6 @@ var compoundFaults = []*fault{
 	})},
 	{name: "quorum shift after a crash", inject: shiftQuorumAfterCrash},
 	{name: "election interrupted", fits: replicated, inject: interruptElection},
-	{name: "master paused until deposed", fits: replicated, inject: deposeMaster},
 	{name: "replica left behind", fits: replicated, inject: leaveBehind},
 }
 
@@ -102,46 +99,6 @@ func interruptElection(f *injection) {
 		s.release()
 	}
 	f.sever(f.linksBetween(hostsOf(winner), hostsOf(voters...)))
-}
-
-// deposeMaster pauses the master while a write is in flight. Once a successor has acknowledged
-// another write, it lets the old master resume with reads of that key waiting in its sockets (P2).
-// The workloads rarely send such a read, because their clients still await earlier replies.
-func deposeMaster(f *injection) {
-	const readers = 4 // they race with the timers that make the master step down
-	m, key := f.master(), fmt.Sprint("deposed:", f.rand.Uint64())
-	if m == nil {
-		return
-	}
-	var conns []*testkit.Client
-	for range readers {
-		if conn, err := f.target.DialMaster(m.Data); err == nil {
-			defer conn.Close()
-			conns = append(conns, conn)
-		}
-	}
-	f.begin("%s", m.ID)
-	go m.query("SET", "probe", "1") //nolint:errcheck // the outcome does not matter
-	time.Sleep(between(f.rand, 0, 10*f.plan.network+f.plan.sync))
-	m.pause()
-	time.Sleep(2 * (f.plan.network + f.plan.sync)) // for the acknowledgments
-	heal := cut(f.linksBetween(hostsOf(m), hostsOf(f.except(m)...)))
-	defer heal()
-	time.Sleep(between(f.rand, electionTimeout, failoverLimit))
-	if f.admin("SET", key, "1") != nil || f.target.LocalReads {
-		conns = nil
-	}
-	for _, conn := range conns {
-		_ = conn.Send("GET", key) // if this fails, so does Read
-	}
-	time.Sleep(2 * f.plan.network)
-	m.resume()
-	for _, conn := range conns {
-		if reply, err := conn.Read(); err == nil && reply.Null {
-			f.Violation("P2", fmt.Sprintf("the deposed master %s did not find %s, which its successor had written", m.ID, key))
-		}
-		f.Count("check: read on a deposed master")
-	}
 }
 
 // leaveBehind cuts a replica off until the master has compacted the entries that it lacks. Its

@@ -105,6 +105,9 @@ func (p *plan) scheduleFaults(r *rand.Rand) {
 	if r.IntN(2) == 0 {
 		kinds = append(kinds, subset(r, slices.DeleteFunc(slices.Clone(compoundFaults), unfit), 3)...)
 	}
+	if replicated(p) && r.IntN(2) == 0 {
+		kinds = append(kinds, subset(r, races, 2)...)
+	}
 	gap := pick(r, 4*time.Second, 8*time.Second, 15*time.Second)
 	for at := between(r, 0, gap); at < p.duration; at += between(r, 0, 2*gap) {
 		// Some faults come in bursts, so that they hit a cluster that is still reacting.

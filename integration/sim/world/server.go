@@ -63,6 +63,11 @@ func (s *server) dataDir() string { return filepath.Join(s.disk.Root, "data") }
 // silent reports whether the node is down or paused.
 func (s *server) silent() bool { return s.life == nil || s.pauses > 0 }
 
+// writable reports whether the node is running and considers itself the master.
+func (s *server) writable() bool {
+	return !s.silent() && s.life.node != nil && s.life.node.State().Writable
+}
+
 func (s *server) noteSilence() {
 	if !s.silent() {
 		s.silentSince = clock.Mono()
