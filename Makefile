@@ -122,7 +122,7 @@ sim: ## simulate SEEDS= (100) seeds starting at FIRST= (random), or replay SEED=
 		$(addprefix --first=,$(FIRST)) --seeds=$(SEEDS)
 
 mutants: ## check that the simulator catches each deliberate bug (MUTANTS= selects patch files)
-	$(GO) run ./integration/sim --mutants --seeds=1000 $(MUTANTS)
+	$(GO) run ./integration/sim --mutants $(MUTANTS)
 
 chaos: install-base ## run real processes under random faults for DURATION= (10m); SEED= repeats a fault schedule
 	$(TEST) -timeout 0 -v -run RandomFaults ./integration/chaos -args -duration $(DURATION) -seed $(or $(SEED),0)

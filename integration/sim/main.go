@@ -11,10 +11,11 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast/holdfast/integration/sim/report"
 )
 
 type options struct {
@@ -30,7 +31,7 @@ func main() {
 	var o options
 	pflag.Uint64Var(&o.seed, "seed", 0, "replay this seed and write its timeline")
 	pflag.IntSliceVar(&o.omit, "omit", nil, "with --seed, omit these workloads and faults")
-	pflag.Uint64Var(&o.seeds, "seeds", 100, "number of consecutive seeds to run")
+	pflag.Uint64Var(&o.seeds, "seeds", 100, "number of seeds to run (with --mutants, at most this many for each)")
 	pflag.Uint64Var(&o.first, "first", 0, "the first seed (default random, or 1 with --mutants)")
 	pflag.BoolVar(&o.twice, "twice", false, "run each seed twice and compare the traces")
 	pflag.BoolVar(&o.keepGoing, "keep-going", false, "list all failing seeds instead of shrinking the first")
@@ -48,14 +49,14 @@ func main() {
 }
 
 func (o *options) run(ctx context.Context, w io.Writer, patches []string) error {
-	if o.mutants {
-		return o.killMutants(ctx, w, patches)
-	}
 	s, err := newSimulator(ctx, o.patch)
 	if err != nil {
 		return err
 	}
 	defer s.close()
+	if o.mutants {
+		return o.catchMutants(ctx, w, s, patches)
+	}
 	if o.seed != 0 {
 		return o.replay(ctx, w, s, trial{o.seed, o.omit})
 	}
@@ -74,7 +75,7 @@ func (o *options) run(ctx context.Context, w io.Writer, patches []string) error 
 			break
 		}
 	}
-	if len(sum.failed) > 0 && !o.keepGoing && ctx.Err() == nil {
+	if len(sum.failed) > 0 && sum.failed[0].Guarantee != report.Aborted && !o.keepGoing && ctx.Err() == nil {
 		fmt.Fprintln(w, "shrinking")
 		_ = o.replay(ctx, w, s, s.shrink(ctx, &sum.failed[0])) // reported below
 	} else {
@@ -103,37 +104,4 @@ func (o *options) replay(ctx context.Context, w io.Writer, s *simulator, t trial
 		return fmt.Errorf("%s: %s", r.Guarantee, r.Violation)
 	}
 	return nil
-}
-
-// killMutants reports how many seeds it takes to detect each deliberate bug.
-func (o *options) killMutants(ctx context.Context, w io.Writer, patches []string) error {
-	var errs []error
-	for _, patch := range patches {
-		verdict, err := o.killMutant(ctx, patch)
-		if err != nil {
-			verdict = "NOT CAUGHT"
-			errs = append(errs, fmt.Errorf("%s: %w", patch, err))
-		}
-		fmt.Fprintf(w, "%-36s %.160s\n", strings.TrimSuffix(filepath.Base(patch), ".patch"), verdict)
-	}
-	return errors.Join(errs...)
-}
-
-func (o *options) killMutant(ctx context.Context, patch string) (string, error) {
-	s, err := newSimulator(ctx, patch)
-	if err != nil {
-		return "", err
-	}
-	defer s.close()
-	first := max(o.first, 1)
-	for r := range s.search(ctx, sequence(first, o.seeds), false) {
-		if r.Guarantee == "simulator" {
-			return "", errors.New(r.Violation)
-		}
-		if r.Guarantee != "" {
-			text, _, _ := strings.Cut(r.Violation, "\n")
-			return fmt.Sprintf("caught after %3d seeds  %s: %s", r.Seed-first+1, r.Guarantee, text), nil
-		}
-	}
-	return "", errors.Join(ctx.Err(), fmt.Errorf("%d seeds passed", o.seeds))
 }

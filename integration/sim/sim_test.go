@@ -2,35 +2,40 @@ package main
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/holdfast/holdfast/integration/sim/overlay"
+	"github.com/holdfast/holdfast/integration/sim/report"
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // P1 to P6, P8: fixed seeds pass, and some of them are run twice to check that they replay. The
 // results do not depend on the machine or its load, so this test cannot fail by chance.
 func TestFixedSeedsPassAndReplay(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes minutes")
-	}
 	s, err := newSimulator(t.Context(), "")
 	if errors.Is(err, overlay.ErrUnsupported) && os.Getenv("CI") == "" {
-		t.Skip(err)
+		testkit.Unavailable(t, "%v", err)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.close()
-	twice, once := harness.Pick[uint64](8, 50), harness.Pick[uint64](56, 150)
+	plans, err := s.plans(t.Context(), 1, 200)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Run("mutants have candidates", func(t *testing.T) { checkCandidates(t, plans) })
+	trials, twice := harness.Pick(mostVaried(plans, 6), sequence(1, 200)), harness.Pick(1, 50)
 	var sum summary
-	for r := range s.search(t.Context(), sequence(1, twice), true) {
+	for r := range s.search(t.Context(), trials[:twice], true) {
 		sum.add(&r)
 	}
-	for r := range s.search(t.Context(), sequence(1+twice, once), false) {
+	for r := range s.search(t.Context(), trials[twice:], false) {
 		sum.add(&r)
 	}
 	var text strings.Builder
@@ -42,6 +47,37 @@ func TestFixedSeedsPassAndReplay(t *testing.T) {
 	if err := sum.check(); err != nil {
 		t.Error(err)
 	}
+}
+
+// mostVaried selects n seeds that together cover as many scenarios and workloads as possible, and
+// then as many settings and kinds of faults.
+func mostVaried(plans []report.Run, n int) (trials []trial) {
+	covered := map[string]bool{}
+	gain := func(p report.Run) (features map[string]bool, score int) {
+		features = map[string]bool{}
+		for i, text := range append(strings.Fields(p.World), p.Steps...) {
+			feature, _, _ := strings.Cut(text, " at ")
+			if covered[feature] || features[feature] {
+				continue
+			}
+			features[feature] = true
+			if score++; i == 0 || strings.HasPrefix(feature, "workload ") { // the scenario comes first
+				score += 9
+			}
+		}
+		return features, score
+	}
+	for range n {
+		best := slices.MaxFunc(plans, func(a, b report.Run) int {
+			_, scoreA := gain(a)
+			_, scoreB := gain(b)
+			return scoreA - scoreB
+		})
+		features, _ := gain(best)
+		maps.Copy(covered, features)
+		trials = append(trials, trial{seed: best.Seed})
+	}
+	return trials
 }
 
 func TestShrinkKeepsOnlyTheStepsThatCauseTheFailure(t *testing.T) {

@@ -2,15 +2,17 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"hash/crc32"
 	"iter"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -34,7 +36,10 @@ const (
 )
 
 // simulator runs seeds. It is safe for concurrent use.
-type simulator struct{ dir, runner string }
+type simulator struct {
+	dir, runner string
+	timeout     time.Duration // of one run, in real time
+}
 
 // newSimulator builds the runner. If patch is not empty, it is applied to the product.
 func newSimulator(ctx context.Context, patch string) (*simulator, error) {
@@ -42,7 +47,7 @@ func newSimulator(ctx context.Context, patch string) (*simulator, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &simulator{dir, filepath.Join(dir, "runner")}
+	s := &simulator{dir, filepath.Join(dir, "runner"), runTimeout}
 	if err := overlay.Build(ctx, runnerPackage, patch, s.runner); err != nil {
 		s.close()
 		return nil, err
@@ -79,15 +84,27 @@ func (t trial) command() string {
 	return fmt.Sprintf("make sim SEED=%d OMIT=%s", t.seed, t.omitList())
 }
 
+// plans returns the settings and steps of consecutive seeds, without running them.
+func (s *simulator) plans(ctx context.Context, first, count uint64) ([]report.Run, error) {
+	out, err := exec.CommandContext(ctx, s.runner, "--seed", fmt.Sprint(first), "--plans", fmt.Sprint(count)).Output()
+	plans, d := make([]report.Run, count), json.NewDecoder(bytes.NewReader(out))
+	for i := 0; i < len(plans) && err == nil; i++ {
+		err = d.Decode(&plans[i])
+	}
+	return plans, err
+}
+
+var panicMessage = regexp.MustCompile(`(?m)^panic: .*`)
+
 // run runs one trial, and writes its timeline to the named file unless the name is empty. A panic
-// or a timeout is reported as a violation.
+// is a violation. If the process ends without a result for any other reason, the run is aborted.
 func (s *simulator) run(ctx context.Context, t trial, timeline string) report.Run {
-	ctx, cancel := context.WithTimeout(ctx, runTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	// The path has a fixed length because it can appear in messages between nodes.
 	dir := fmt.Sprintf("%s/holdfast-sim-%016x", diskDir, rand.Uint64())
 	if err := os.Mkdir(dir, 0o700); err != nil {
-		return report.Run{Seed: t.seed, Guarantee: "simulator", Violation: err.Error()}
+		return report.Run{Seed: t.seed, Guarantee: report.Aborted, Violation: err.Error()}
 	}
 	defer os.RemoveAll(dir)
 	args := []string{"--seed", strconv.FormatUint(t.seed, 10), "--dir", dir, "--timeline", timeline}
@@ -101,10 +118,14 @@ func (s *simulator) run(ctx context.Context, t trial, timeline string) report.Ru
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the stacks
 	err := cmd.Run()
 	r := report.Run{Seed: t.seed}
-	for d := json.NewDecoder(&stdout); d.More() && d.Decode(&r) == nil; { // the plan, then the result
+	d := json.NewDecoder(&stdout)
+	if err = cmp.Or(err, d.Decode(&r), d.Decode(&r)); err == nil { // the plan, then the result
+		return r
 	}
-	if err != nil {
-		r.Guarantee, r.Violation = "panic", fmt.Sprintf("%.4000s(%v)", stderr.String(), errors.Join(err, ctx.Err()))
+	r.Guarantee, r.Violation = report.Aborted, fmt.Sprintf("%v\n%.4000s", cmp.Or(ctx.Err(), err), &stderr)
+	if message := panicMessage.Find(stderr.Bytes()); message != nil && ctx.Err() == nil && cmd.ProcessState.Exited() {
+		r.Guarantee, r.Violation = "panic", fmt.Sprintf("%.4000s", &stderr)
+		r.Trace = uint64(crc32.ChecksumIEEE(message)) // the real trace is lost
 	}
 	return r
 }
@@ -127,24 +148,23 @@ func parallelRuns() int {
 	return max(1, min(runtime.GOMAXPROCS(0), int(st.Bavail*uint64(st.Bsize)/runBytes)))
 }
 
-// search runs trials in parallel and yields the results in order, until ctx is canceled. If twice
-// is set, it replays each trial with a timeline and reports a difference as a violation.
-func (s *simulator) search(ctx context.Context, trials []trial, twice bool) iter.Seq[report.Run] {
-	return func(yield func(report.Run) bool) {
+// inParallel calls f for each job and yields the results in order, until ctx is canceled.
+func inParallel[J, R any](ctx context.Context, jobs []J, f func(context.Context, J) R) iter.Seq[R] {
+	return func(yield func(R) bool) {
 		var workers sync.WaitGroup
 		defer workers.Wait()
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		jobs, results := make(chan int, len(trials)), make([]chan report.Run, len(trials))
-		for i := range trials {
-			jobs <- i
-			results[i] = make(chan report.Run, 1)
+		queue, results := make(chan int, len(jobs)), make([]chan R, len(jobs))
+		for i := range jobs {
+			queue <- i
+			results[i] = make(chan R, 1)
 		}
-		close(jobs)
+		close(queue)
 		for range parallelRuns() {
 			workers.Go(func() {
-				for i := range jobs {
-					results[i] <- s.runChecked(ctx, trials[i], twice)
+				for i := range queue {
+					results[i] <- f(ctx, jobs[i])
 				}
 			})
 		}
@@ -156,14 +176,20 @@ func (s *simulator) search(ctx context.Context, trials []trial, twice bool) iter
 	}
 }
 
-func (s *simulator) runChecked(ctx context.Context, t trial, twice bool) report.Run {
-	r := s.run(ctx, t, "")
-	if twice {
-		if again := s.run(ctx, t, os.DevNull); again.Trace != r.Trace {
-			r.Guarantee, r.Violation = "determinism", fmt.Sprintf("the traces are %016x and %016x", r.Trace, again.Trace)
+// search runs trials in parallel and yields the results in order, until ctx is canceled. If twice
+// is set, it replays each trial with a timeline and reports a difference as a violation.
+func (s *simulator) search(ctx context.Context, trials []trial, twice bool) iter.Seq[report.Run] {
+	return inParallel(ctx, trials, func(ctx context.Context, t trial) report.Run {
+		r := s.run(ctx, t, "")
+		if !twice || r.Guarantee == report.Aborted {
+			return r
 		}
-	}
-	return r
+		again := s.run(ctx, t, os.DevNull)
+		if again.Trace != r.Trace && again.Guarantee != report.Aborted {
+			again.Guarantee, again.Violation = "determinism", fmt.Sprintf("the traces are %016x and %016x", r.Trace, again.Trace)
+		}
+		return again
+	})
 }
 
 // shrink omits steps from a failed run for as long as it still violates the same guarantee.

@@ -66,8 +66,11 @@ func Build(ctx context.Context, pkg, patch, out string) error {
 	if err := errors.Join(err, writeFile(index, text)); err != nil {
 		return err
 	}
+	// With -trimpath, the build cache does not depend on the location of the module or of dir.
+	// Stack traces need no debug information, which would make each mutant slower to build.
 	_, err = run(ctx, module, "env", "GOROOT="+goroot, "GOTOOLCHAIN=local", "CGO_ENABLED=0", filepath.Join(goroot, "bin/go"),
-		"build", "-trimpath", "-pgo=off", "-buildvcs=false", "-tags", "simulation,level2,poison", "-overlay", index, "-o", out, pkg)
+		"build", "-trimpath", "-pgo=off", "-buildvcs=false", "-gcflags=all=-dwarf=false", "-ldflags=-s -w",
+		"-tags", "simulation,level2,poison", "-overlay", index, "-o", out, pkg)
 	return err
 }
 

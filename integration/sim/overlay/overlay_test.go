@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // Heap addresses depend on when the garbage collector runs, and thus on the machine's load.
@@ -13,7 +15,7 @@ func TestTimerOrderDoesNotDependOnAddresses(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "timers")
 	err := Build(t.Context(), "./integration/sim/overlay/testdata/timers", "", program)
 	if errors.Is(err, ErrUnsupported) && os.Getenv("CI") == "" {
-		t.Skip(err)
+		testkit.Unavailable(t, "%v", err)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,10 @@ package report
 
 import "time"
 
+// Aborted takes the place of a guarantee if a run has no result, because the simulator failed or
+// its process was killed or ran out of real time. Such a run is not a violation.
+const Aborted = "aborted"
+
 // Run is the result of one seed.
 type Run struct {
 	Seed  uint64

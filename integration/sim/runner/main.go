@@ -23,10 +23,17 @@ func main() {
 	pflag.IntSliceVar(&opts.Omit, "omit", nil, "indexes of the steps to omit")
 	pflag.StringVar(&opts.Dir, "dir", "", "an empty directory on tmpfs")
 	timeline := pflag.String("timeline", "", "write the timeline to this file")
+	plans := pflag.Uint64("plans", 0, "only print the plans of this many seeds")
 	pflag.Parse()
 
-	// The plan comes first, so that the driver can shrink a run that panics.
 	out := json.NewEncoder(os.Stdout)
+	if *plans > 0 {
+		for i := range *plans {
+			must(out.Encode(world.Plan(opts.Seed + i)))
+		}
+		return
+	}
+	// The plan comes first, so that the driver can shrink a run that panics.
 	must(out.Encode(world.Plan(opts.Seed)))
 	if *timeline != "" {
 		f, err := os.Create(*timeline) // unbuffered, for the same reason

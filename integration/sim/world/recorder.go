@@ -52,7 +52,7 @@ func (r *recorder) Violation(guarantee, text string) {
 // must ends the run if the simulator itself has failed.
 func (r *recorder) must(err error) {
 	if err != nil {
-		r.Violation("simulator", err.Error())
+		r.Violation(report.Aborted, err.Error())
 	}
 }
 

@@ -23,6 +23,9 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
+// runLimit is several times as long as the faults and all the waits for recovery that follow them.
+const runLimit = 30 * time.Minute
+
 // Options selects a run.
 type Options struct {
 	Seed     uint64
@@ -48,7 +51,8 @@ func Run(opts Options, exit func(report.Run)) {
 		k.UserTimeouts = map[uint16]time.Duration{raftPort: peerconn.UserTimeout}
 		w.installReleases()
 		w.newClientHost().Start(w.run)
-		select {}
+		time.Sleep(runLimit)
+		w.Violation("hang", fmt.Sprintf("the run has not ended after %v of simulated time", runLimit))
 	})
 }
 
