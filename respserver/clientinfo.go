@@ -1,6 +1,7 @@
 package respserver
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -109,45 +110,31 @@ func (c *client) describe(u usage, buffered int) string {
 	if tracks {
 		redir = options.Redirect
 	}
-	flags := flagLetters([]flagLetter{
-		{c.info.monitors.Load() != nil, 'O'},
-		{c.info.psync.Load() != nil, 'S'},
-		{c.info.subscribed(), 'P'},
-		{c.info.tx.multi.Load() >= 0, 'x'},
-		{c.lc.is(stateBlocked) && c.info.psync.Load() == nil, 'b'},
-		{tracks, 't'},
-		{broken, 'R'},
-		{options.Broadcast, 'B'},
-		{c.lc.is(stateClosing), 'c'},
-		{c.sock.IsUnix(), 'U'},
-		{c.info.readOnly.Load(), 'r'},
-		{attrs.noEvict, 'e'},
-		{attrs.noTouch, 'T'},
-	})
+	flags := ""
+	flag := func(letter string, on bool) {
+		if on {
+			flags += letter
+		}
+	}
+	flag("O", c.info.monitors.Load() != nil)
+	flag("S", c.info.psync.Load() != nil)
+	flag("P", c.info.subscribed())
+	flag("x", c.info.tx.multi.Load() >= 0)
+	flag("b", c.lc.is(stateBlocked) && c.info.psync.Load() == nil)
+	flag("t", tracks)
+	flag("R", broken)
+	flag("B", options.Broadcast)
+	flag("c", c.lc.is(stateClosing))
+	flag("U", c.sock.IsUnix())
+	flag("r", c.info.readOnly.Load())
+	flag("e", attrs.noEvict)
+	flag("T", attrs.noTouch)
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d "+
 		"qbuf=%d qbuf-free=%d argv-mem=%d multi-mem=%d rbs=0 rbp=0 obl=%d oll=%d omem=%d tot-mem=%d events=%s cmd=%s user=%s "+
 		"redir=%d resp=%d lib-name=%s lib-ver=%s\n",
 		c.id, c.sock.RemoteAddr(), c.sock.LocalAddr(), c.sock.Descriptor(), attrs.name,
-		c.srv.secondsSince(c.lc.created), c.srv.secondsSince(c.lc.lastActive.Load()), flags,
+		c.srv.secondsSince(c.lc.created), c.srv.secondsSince(c.lc.lastActive.Load()), cmp.Or(flags, "N"),
 		c.info.db.Load(), c.info.subs[pubsub.ToChannel].Load(), c.info.subs[pubsub.ToPattern].Load(), c.info.subs[pubsub.ToShard].Load(), c.info.tx.multi.Load(),
 		u.Query, u.Free, u.Args, c.info.tx.queued.Load(), buffered, chunks, pending, u.memory+int64(buffered)+pending,
 		events, last, c.info.login.Load().name, redir, c.info.proto.Load(), attrs.libName, attrs.libVer)
-}
-
-type flagLetter struct {
-	on     bool
-	letter byte
-}
-
-func flagLetters(all []flagLetter) string {
-	var shown []byte
-	for _, f := range all {
-		if f.on {
-			shown = append(shown, f.letter)
-		}
-	}
-	if len(shown) == 0 {
-		return "N"
-	}
-	return string(shown)
 }

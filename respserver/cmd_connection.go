@@ -196,19 +196,14 @@ func helloReply(c *client) resp.Value {
 func ConnectionSpecs() []*command.Spec {
 	const fast = command.FlagFast
 	const always = command.FlagNoScript | command.FlagLoading | command.FlagStale | fast | command.FlagNoAuth | command.FlagAllowBusy
-	pingSpec := connectionSpec("ping", -1, fast|command.FlagSubscribed, "1.0.0", ping)
-	pingSpec.Syntax, pingSpec.Summary = "[message]", "Returns PONG or the message."
+	pingSpec := connectionSpec("ping", -1, fast|command.FlagSubscribed, "1.0.0", ping).WithDocs("[message]", "Returns PONG or the message.")
 	pingSpec.Tips = []string{"request_policy:all_shards", "response_policy:all_succeeded"}
 	pingSpec.Do.InScript = pingInScript
-	echoSpec := connectionSpec("echo", 2, command.FlagLoading|command.FlagStale|fast, "1.0.0", echo)
+	echoSpec := connectionSpec("echo", 2, command.FlagLoading|command.FlagStale|fast, "1.0.0", echo).WithDocs("message", "Returns the given message.")
 	echoSpec.Do.InScript = func(_ *store.Reader, args [][]byte) resp.Value { return echo(nil, args) }
-	echoSpec.Syntax, echoSpec.Summary = "message", "Returns the given message."
-	quitSpec := connectionSpec("quit", -1, always|command.FlagSubscribed|command.FlagNoQueue, "1.0.0", quit)
-	quitSpec.Summary = "Closes the connection after pending replies are sent."
-	resetSpec := connectionSpec("reset", 1, always|command.FlagSubscribed|command.FlagNoQueue, "6.2.0", resetConn)
-	resetSpec.Summary = "Resets the connection to its initial state."
-	authSpec := connectionSpec("auth", -2, always, "1.0.0", auth)
-	authSpec.Syntax, authSpec.Summary = "[username] password", "Authenticates the connection."
+	quitSpec := connectionSpec("quit", -1, always|command.FlagSubscribed|command.FlagNoQueue, "1.0.0", quit).WithDocs("", "Closes the connection after pending replies are sent.")
+	resetSpec := connectionSpec("reset", 1, always|command.FlagSubscribed|command.FlagNoQueue, "6.2.0", resetConn).WithDocs("", "Resets the connection to its initial state.")
+	authSpec := connectionSpec("auth", -2, always, "1.0.0", auth).WithDocs("[username] password", "Authenticates the connection.")
 	authSpec.Complexity = "O(N) where N is the number of passwords defined for the user"
 	authSpec.Secret = func([][]byte, int) bool { return true }
 	helloSpec := connectionSpec("hello", -1, always, "6.0.0", hello)
@@ -217,7 +212,7 @@ func ConnectionSpecs() []*command.Spec {
 	helloSpec.Secret = func(args [][]byte, i int) bool {
 		return command.IsKeyword(args[i-1], "AUTH") || i > 2 && command.IsKeyword(args[i-2], "AUTH")
 	}
-	selectSpec := connectionSpec(selectName, 2, command.FlagLoading|command.FlagStale|fast, "1.0.0", selectCommand)
+	selectSpec := connectionSpec(selectName, 2, command.FlagLoading|command.FlagStale|fast, "1.0.0", selectCommand).WithDocs("index", "Changes the selected database.")
 	selectSpec.Do.InScript = selectInScript
 	selectSpec.ClusterCheck = func(args [][]byte) error {
 		if n, err := resp.ParseInt(args[1]); err == nil && n != 0 {
@@ -225,6 +220,5 @@ func ConnectionSpecs() []*command.Spec {
 		}
 		return nil
 	}
-	selectSpec.Syntax, selectSpec.Summary = "index", "Changes the selected database."
 	return []*command.Spec{pingSpec, echoSpec, quitSpec, resetSpec, authSpec, helloSpec, selectSpec, clientSpec()}
 }

@@ -7,10 +7,6 @@ import (
 )
 
 func introspectionSpecs(memorySubs []*Spec) []*Spec {
-	object := &Spec{
-		Name: "object", Arity: -2, Group: "generic", Since: "2.2.3", Complexity: "Depends on subcommand.",
-		Summary: "A container for object introspection commands.",
-	}
 	inspect := func(name, since, summary string, run func(r *store.Reader, e *store.Entry) resp.Value) *Spec {
 		return &Spec{
 			Name: name, Arity: 3, Group: "generic", Since: since, Complexity: "O(1)", Summary: summary, Syntax: "key",
@@ -18,15 +14,14 @@ func introspectionSpecs(memorySubs []*Spec) []*Spec {
 			Do: Reads(parseSubKey, atEntry(run)),
 		}
 	}
-	object.Sub = []*Spec{
+	object := ContainerSpec("object", "2.2.3", "6.2.0", "A container for object introspection commands.",
 		inspect("encoding", "2.2.3", "Returns the encoding that Redis would use for the value of a key.", encodingOf),
 		inspect("freq", "4.0.0", "Returns the LFU access counter of a key. Requires an LFU eviction policy.",
 			frequencyOf),
 		inspect("idletime", "2.2.3", "Returns the number of seconds since a key was last accessed on this node.", idleTime),
 		inspect("refcount", "2.2.3", "Returns the reference count of a value, which is always 1.",
 			func(*store.Reader, *store.Entry) resp.Value { return resp.One }),
-		HelpSpec(object, "6.2.0"),
-	}
+	)
 	object.Sub[1].PerNode, object.Sub[2].PerNode = true, true
 
 	memory := &Spec{

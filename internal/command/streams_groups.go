@@ -10,40 +10,34 @@ import (
 func subKey(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 2, Step: 1}} }
 
 func xgroupSpec() *Spec {
-	xgroup := &Spec{
-		Name: "xgroup", Arity: -2, Since: "5.0.0", Complexity: "Depends on subcommand.",
-		Summary: "Manages the consumer groups of a stream.",
-	}
-	xgroup.Sub = []*Spec{
-		{
+	return ContainerSpec("xgroup", "5.0.0", "5.0.0", "Manages the consumer groups of a stream.",
+		&Spec{
 			Name: "create", Arity: -5, Flags: FlagDenyOOM, Keys: subKey(KeyRW | KeyInsert), Since: "5.0.0", Complexity: "O(log N)",
 			Summary: "Creates a consumer group that delivers the entries after a given ID.",
 			Syntax:  "key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]",
 			Do:      Writes(parseGroupCreate, createGroup),
 		},
-		{
+		&Spec{
 			Name: "setid", Arity: -5, Keys: subKey(KeyRW | KeyUpdate), Since: "5.0.0", Complexity: "O(log N)",
 			Summary: "Sets the last delivered ID of a consumer group.", Syntax: "key group <id | $> [ENTRIESREAD entries-read]",
 			Do: Writes(parseGroupSetID, inGroup(setGroupID)),
 		},
-		{
+		&Spec{
 			Name: "destroy", Arity: 4, Keys: subKey(KeyRW | KeyDelete), Since: "5.0.0", Complexity: "O(log N)",
 			Summary: "Removes a consumer group with its consumers and pending entries.", Syntax: "key group",
 			Do: Writes(parseGroup, destroyGroup),
 		},
-		{
+		&Spec{
 			Name: "createconsumer", Arity: 5, Flags: FlagDenyOOM, Keys: subKey(KeyRW | KeyInsert), Since: "6.2.0", Complexity: "O(log N)",
 			Summary: "Adds a consumer to a consumer group.", Syntax: "key group consumer",
 			Do: Writes(parseConsumer, inGroup(createConsumer)),
 		},
-		{
+		&Spec{
 			Name: "delconsumer", Arity: 5, Keys: subKey(KeyRW | KeyDelete), Since: "5.0.0", Complexity: "O(log N) for each of the consumer's pending entries",
 			Summary: "Removes a consumer and its pending entries from a consumer group.", Syntax: "key group consumer",
 			Do: Writes(parseConsumer, inGroup(deleteConsumer)),
 		},
-		HelpSpec(xgroup, "5.0.0"),
-	}
-	return xgroup
+	)
 }
 
 func checkStreamNames(names ...[]byte) error {

@@ -10,30 +10,24 @@ import (
 )
 
 func xinfoSpec() *Spec {
-	xinfo := &Spec{
-		Name: "xinfo", Arity: -2, Since: "5.0.0", Complexity: "Depends on subcommand.",
-		Summary: "Inspects a stream and its consumer groups.",
-	}
 	keys := subKey(KeyRO | KeyAccess)
-	xinfo.Sub = []*Spec{
-		{
+	return ContainerSpec("xinfo", "5.0.0", "5.0.0", "Inspects a stream and its consumer groups.",
+		&Spec{
 			Name: "stream", Arity: -3, Keys: keys, Since: "5.0.0", Complexity: "O(log N), or O(N) in the size of the reply with FULL",
 			Summary: "Describes a stream. With FULL, includes its entries, consumer groups and pending entries.", Syntax: "key [FULL [COUNT count]]",
 			Do: Reads(parseXInfoStream, inspectStream((*streamInfo).stream)),
 		},
-		{
+		&Spec{
 			Name: "groups", Arity: 3, Keys: keys, Since: "5.0.0", Complexity: "O(log N) for each group",
 			Summary: "Lists the consumer groups of a stream.", Syntax: "key",
 			Do: Reads(parseXInfo, inspectStream((*streamInfo).groups)),
 		},
-		{
+		&Spec{
 			Name: "consumers", Arity: 4, Keys: keys, Tips: nondeterministic(), Since: "5.0.0", Complexity: "O(log N) for each consumer",
 			Summary: "Lists the consumers in a consumer group.", Syntax: "key group",
 			Do: Reads(parseXInfo, inspectStream((*streamInfo).consumers)),
 		},
-		HelpSpec(xinfo, "5.0.0"),
-	}
-	return xinfo
+	)
 }
 
 type xinfoOp struct {

@@ -127,10 +127,7 @@ func (r *report) server() {
 	id := &s.Identity
 	up := int64((clock.Mono() - s.Started) / time.Second)
 	wall := s.Clock.WallMilli()
-	executable, err := os.Executable()
-	if err != nil {
-		executable = ""
-	}
+	executable, _ := os.Executable() // empty if unknown
 	r.line("redis_version", id.RedisVersion)
 	r.line("holdfast_version", id.Version)
 	r.line("redis_git_sha1", "00000000")

@@ -186,26 +186,20 @@ func mallocStats(c Conn, _ [][]byte) resp.Value {
 	runtime.ReadMemStats(&m)
 	slabs := c.Reporter().info().Store.Slabs
 	var b strings.Builder
-	for _, line := range []struct {
-		name string
-		n    uint64
-	}{
-		{"allocated", m.HeapAlloc},
-		{"in use", m.HeapInuse},
-		{"idle", m.HeapIdle},
-		{"released", m.HeapReleased},
-		{"stacks", m.StackSys},
-		{"metadata", m.GCSys + m.MSpanSys + m.MCacheSys + m.OtherSys},
-		{"from the system", m.Sys},
-		{"next collection at", m.NextGC},
-		{"collections", uint64(m.NumGC)},
-		{"objects", m.HeapObjects},
-		{"slabs allocated", uint64(slabs.Allocated)},
-		{"slabs active", uint64(slabs.Active)},
-		{"slabs resident", uint64(slabs.Resident)},
-	} {
-		fmt.Fprintf(&b, "%s: %d\n", line.name, line.n)
-	}
+	line := func(name string, n any) { fmt.Fprintf(&b, "%s: %d\n", name, n) }
+	line("allocated", m.HeapAlloc)
+	line("in use", m.HeapInuse)
+	line("idle", m.HeapIdle)
+	line("released", m.HeapReleased)
+	line("stacks", m.StackSys)
+	line("metadata", m.GCSys+m.MSpanSys+m.MCacheSys+m.OtherSys)
+	line("from the system", m.Sys)
+	line("next collection at", m.NextGC)
+	line("collections", m.NumGC)
+	line("objects", m.HeapObjects)
+	line("slabs allocated", slabs.Allocated)
+	line("slabs active", slabs.Active)
+	line("slabs resident", slabs.Resident)
 	return resp.Verbatim(b.String())
 }
 
@@ -277,7 +271,7 @@ func (r *report) memory() {
 	r.line("mem_cluster_links", 0)
 	r.line("mem_aof_buffer", 0)
 	r.line("mem_allocator", "go")
-	r.line("active_defrag_running", resp.Flag(f.compacting).Int64())
+	r.line("active_defrag_running", boolToInt(f.compacting))
 	r.line("lazyfree_pending_objects", 0)
 }
 
