@@ -70,6 +70,7 @@ func (c *client) Name() string                 { return c.info.attrs().name }
 func (c *client) Port() topology.Port          { return topology.Port{Cluster: c.cluster, TLS: c.Secure()} }
 func (c *client) Freeze() *store.Frozen        { return c.srv.cfg.Data.Freeze() }
 func (c *client) SetReadOnly(allowed bool)     { c.info.readOnly.Store(allowed) }
+func (c *client) Save() resp.Value             { return nodeapi.Save(c, nil) }
 func (c *client) Kill()                        { c.lc.closeAfterReply() }
 func (c *client) Describe() string             { return c.describe(c.info.attrs().usage, 0) }
 

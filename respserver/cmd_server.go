@@ -23,42 +23,6 @@ func timeReply(ms int64) resp.Value {
 	return resp.Array(resp.BulkInt(ms/1000), resp.BulkInt(ms%1000*1000))
 }
 
-// bgSave implements BGSAVE. SCHEDULE is ignored, because snapshots never wait for other jobs.
-func bgSave(c *client, args [][]byte) resp.Value {
-	s := c.srv
-	switch {
-	case len(args) > 2 || (len(args) == 2 && !command.IsKeyword(args[1], "SCHEDULE")):
-		return resp.Err(resp.ErrSyntax)
-	case s.cfg.Persist.Status().Running || !s.tasks.saving.CompareAndSwap(false, true):
-		return resp.Err(resp.ErrSaving)
-	}
-	s.mu.Lock()
-	jobs := s.mu.jobs
-	s.mu.Unlock()
-	s.tasks.jobs.Go(func() {
-		defer s.tasks.saving.Store(false)
-		if err := s.cfg.Persist.Save(jobs); err != nil {
-			s.cfg.Log.Error("snapshot failed", "err", err)
-		}
-	})
-	return resp.Simple("Background saving started")
-}
-
-func save(c *client, _ [][]byte) resp.Value { return c.Save() }
-
-// Save implements adminapi.Conn.
-func (c *client) Save() resp.Value {
-	if c.srv.cfg.Persist.Status().Running || !c.srv.tasks.saving.CompareAndSwap(false, true) {
-		return resp.Err(resp.ErrSaving)
-	}
-	defer c.srv.tasks.saving.Store(false)
-	if err := c.srv.cfg.Persist.Save(c.lc.ctx); err != nil {
-		c.srv.cfg.Log.Error("snapshot failed", "err", err)
-		return resp.Err(resp.ErrSaveFailed)
-	}
-	return resp.OK
-}
-
 // debugCommand implements DEBUG SLEEP, the only supported DEBUG subcommand. Unlike in Redis, it
 // does not block other connections.
 func debugCommand(c *client, args [][]byte) resp.Value {
@@ -92,14 +56,10 @@ func ServerSpecs() []*command.Spec {
 	clock := command.LocalSpec("time", 1, command.FlagsAnytime|command.FlagFast, "2.6.0", timeCommand).WithDocs("", "Returns the current time according to the cluster's clock.")
 	clock.Tips = []string{"nondeterministic_output"}
 	clock.Do.InScript = func(r *store.Reader, _ [][]byte) resp.Value { return timeReply(r.Now()) }
-	const saving = command.FlagAdmin | command.FlagNoScript | command.FlagNoAsyncLoading
-	bgSave := command.LocalSpec("bgsave", -1, saving|command.FlagDurable, "1.0.0", bgSave).WithDocs("[SCHEDULE]", "Takes a snapshot in the background.")
-	save := command.LocalSpec("save", 1, saving|command.FlagNoMulti|command.FlagDurable, "1.0.0", save).WithDocs("", "Takes a snapshot and waits for it to complete.")
-	save.Complexity = "O(N) where N is the total number of keys in all databases"
 	debugSpec := command.LocalSpec("debug", -2, command.FlagsAdmin|command.FlagSystem, "1.0.0", debugCommand).WithDocs("SLEEP seconds", "Blocks the connection for the given time. Intended for testing.")
 	debugSpec.Complexity = "Depends on subcommand."
 	list := []*command.Spec{
-		infoapi.InfoSpec(), infoapi.RoleSpec(), clock, bgSave, save, debugSpec, monitorSpec(),
+		infoapi.InfoSpec(), infoapi.RoleSpec(), clock, debugSpec, monitorSpec(),
 		aclapi.Command(command.ACLSetUser(), command.ACLDelUser()),
 	}
 	return slices.Concat(list, nodeapi.Commands(), activity.Commands(), waitSpecs(), replicationSpecs())

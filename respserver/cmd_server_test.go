@@ -266,25 +266,34 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// SAVE waits for the snapshot and reports its failure. BGSAVE does not wait.
+// SAVE waits for the snapshot and reports its failure. BGSAVE does not wait, and fails while any
+// snapshot is in progress.
 func TestSaves(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
-	p.want("SAVE", "OK")
-	p.want("BGSAVE", "Background saving started")
-	saves := func() int {
-		r.node.mu.Lock()
-		defer r.node.mu.Unlock()
-		return r.node.mu.saves
+	wantInProgress := func(want string) {
+		t.Helper()
+		if got := p.do("INFO persistence"); !strings.Contains(got, "rdb_bgsave_in_progress:"+want) {
+			t.Errorf("INFO persistence: %s", got)
+		}
 	}
-	eventually(t, "the snapshot is taken", func() bool { return saves() == 2 })
+	p.want("SAVE", "OK")
 	p.want("BGSAVE NOW", "!ERR syntax error")
+	wantInProgress("0")
+	p.want("BGSAVE", "Background saving started")
+	wantInProgress("1")
+	p.want("BGSAVE", "!ERR Background save already in progress")
+	r.node.saving.Store(false)
 	p.want("LASTSAVE", ":1000")
 	r.node.mu.Lock()
+	saves := r.node.mu.saves
 	r.node.mu.saveErr = errors.New("disk full")
 	r.node.mu.Unlock()
-	eventually(t, "SAVE fails", func() bool { return p.do("SAVE") == "!ERR snapshot failed; check the node's log for details" })
+	if saves != 1 {
+		t.Errorf("SAVE took %d snapshots", saves)
+	}
+	p.want("SAVE", "!ERR snapshot failed; check the node's log for details")
 }
 
 // TIME returns cluster time. DEBUG is rejected unless enabled. Redis Cluster commands are rejected

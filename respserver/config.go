@@ -51,7 +51,7 @@ type Config struct {
 	Roles       topology.Roles
 	Replication topology.Replication
 	Shard       Shard // required by ServeCluster
-	Persist     nodeapi.Persister
+	Persist     nodeapi.Persistence
 	Settings    nodeapi.Settings
 	Users       Users           // if nil, Runtime.Users is used
 	UserFile    aclapi.UserFile // nil if there is no ACL file

@@ -43,6 +43,7 @@ type fakeNode struct {
 	expires  atomic.Int64
 	ready    chan struct{} // one token per held batch
 	index    atomic.Uint64
+	saving   atomic.Bool // a snapshot is in progress
 
 	mu struct {
 		sync.Mutex
@@ -117,7 +118,10 @@ func (n *fakeNode) Set(_ context.Context, pairs []config.Setting) error {
 	return nil
 }
 
-func (n *fakeNode) Save(context.Context) error {
+func (n *fakeNode) Running() bool { return n.saving.Load() }
+func (n *fakeNode) Start() bool   { return n.saving.CompareAndSwap(false, true) }
+
+func (n *fakeNode) Snapshot(context.Context) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.mu.saves++
@@ -287,7 +291,7 @@ func baseConfig(n *fakeNode) respserver.Config {
 	return respserver.Config{
 		Identity: infoapi.Identity{Version: "0.1.0", RedisVersion: "7.2.4", RunID: strings.Repeat("a", 40), NodeID: "n1", Port: 6379},
 		Runtime:  respserver.RuntimeConfig{Requests: resp.DefaultLimits(), Databases: 16, ACLLogMaxLen: 128},
-		Submit:   n, Confirm: n, Data: n, Roles: n, Replication: n, Info: n, Persist: n, Settings: n,
+		Submit:   n, Confirm: n, Data: n, Roles: n, Replication: n, Info: n, Persist: nodeapi.Persistence{Snapshotter: n, Status: n.Status}, Settings: n,
 		Hub: pubsub.NewHub(pubsub.Limits{}),
 		Shutdown: func(m nodeapi.ShutdownMode) error {
 			n.mu.Lock()

@@ -39,10 +39,9 @@ type Server struct {
 
 	tasks struct {
 		conns   sync.WaitGroup // connection and delivery goroutines
-		jobs    sync.WaitGroup // housekeeping and snapshots
+		jobs    sync.WaitGroup // housekeeping
 		arrived chan struct{}  // wakes housekeep when a client connects
 		lastID  atomic.Int64   // most recently assigned client ID
-		saving  atomic.Bool    // SAVE or BGSAVE is in progress
 	}
 	drain struct {
 		active         atomic.Bool // see StartDrain
@@ -58,8 +57,7 @@ type Server struct {
 		ending chan struct{}
 		// serveCtx is canceled when the last Serve call begins shutting down.
 		serveCtx context.Context
-		// jobs is canceled after serveCtx, once all connections have closed.
-		jobs                    context.Context
+		// cancelJobs is called after cancelServe, once all connections have closed.
 		cancelServe, cancelJobs context.CancelFunc
 	}
 }
@@ -141,7 +139,7 @@ func (s *Server) enter(ctx context.Context) {
 		return
 	}
 	jobs, cancelJobs := context.WithCancel(context.WithoutCancel(ctx))
-	s.mu.jobs, s.mu.cancelJobs = jobs, cancelJobs
+	s.mu.cancelJobs = cancelJobs
 	s.mu.serveCtx, s.mu.cancelServe = context.WithCancel(jobs)
 	s.tasks.jobs.Go(func() { s.housekeep(jobs) })
 }

@@ -58,7 +58,7 @@ func (n *Node) save(ctx context.Context) error {
 	if n.settings.Config().Ephemeral {
 		return ErrEphemeral
 	}
-	return n.snapshots.Save(ctx)
+	return n.raft.Snapshot(ctx)
 }
 
 // Abort is like Close, but a master does not hand over first.

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
 	"github.com/holdfast/holdfast/internal/frontend/infoapi"
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/ha/discovery"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/forward"
@@ -132,7 +133,7 @@ func (s *services) dataPortConfig(self infoapi.Identity, tuning respserver.Runti
 		Roles:       s.roles,
 		Replication: s.replication,
 		Shard:       &later.cluster,
-		Persist:     s.snapshots,
+		Persist:     nodeapi.Persistence{Snapshotter: s.raft.Compactor(), Status: s.snapshots.Status},
 		Settings:    configCommand{s.settings, later},
 		Users:       s.users,
 		UserFile:    s.users.File(),

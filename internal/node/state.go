@@ -50,7 +50,7 @@ func openReplica(b *base, args *Config, later *Node) (*replica, error) {
 	cfg := b.settings.Config()
 	crashLoop := crashloop.New(b.table.ByName, b.log, b.stopper.fail)
 	fsm := b.newFSM(crashLoop, args.Harness, later)
-	snapshots := monitor.NewSnapshots(b.clock, fsm, func(ctx context.Context) error { return later.raft.Snapshot(ctx) })
+	snapshots := monitor.NewSnapshots(b.clock, fsm)
 	wallClocks := registry.NewWallClocks(b.log, cfg.NodeID, b.clock, fsm, func() probe.Clocks { return later.raft.Clocks() })
 	check := registry.NewSettingsCheck(b.log, b.members, replicatedSettings(cfg), func() string { return later.raft.Secret() })
 	c := b.clusterConfig(fsm, args, later)

@@ -95,17 +95,21 @@ func (c *Compactor) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.stats
-	s.Running = len(c.busy) > 0
+	s.Running = c.Running()
 	return s
 }
+
+// Running reports whether a snapshot is in progress, whatever triggered it.
+func (c *Compactor) Running() bool { return len(c.busy) > 0 }
 
 // tryStart reports whether an automatic snapshot may start now, and if so acquires c.busy.
 func (c *Compactor) tryStart() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if clock.Mono() < c.retryAt {
-		return false
-	}
+	return clock.Mono() >= c.retryAt && c.tryAcquire()
+}
+
+func (c *Compactor) tryAcquire() bool {
 	select {
 	case c.busy <- struct{}{}:
 		return true
@@ -128,10 +132,9 @@ func positionOf(id string, r *raft.Raft) int {
 	return max(0, slices.IndexFunc(f.Configuration().Servers, func(s raft.Server) bool { return string(s.ID) == id }))
 }
 
-func (c *Compactor) finish(err error) {
+func (c *Compactor) record(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	<-c.busy
 	c.stats.LastErr = err
 	if err != nil {
 		c.stats.Failed++
@@ -207,7 +210,8 @@ func (c *Compactor) reclaimable(need int64) int64 {
 func (c *Compactor) snapshotUnless(r *raft.Raft, noSpace error) {
 	if noSpace != nil {
 		c.host.Log.Warn("failed to compact the log", "err", noSpace)
-		c.finish(noSpace)
+		c.record(noSpace)
+		<-c.busy
 		return
 	}
 	c.snapshot(r, maxTrailing, func(error) {})
@@ -217,13 +221,6 @@ func (c *Compactor) snapshotUnless(r *raft.Raft, noSpace error) {
 // the last snapshot. If a snapshot is in progress, Snapshot waits for it and then takes another,
 // which includes the latest writes. Canceling ctx does not abort a snapshot.
 func (c *Compactor) Snapshot(ctx context.Context) error {
-	r := c.host.Raft()
-	switch {
-	case c.host.Ctx.Err() != nil:
-		return host.ErrStopped
-	case r == nil:
-		return errors.New("cannot take a snapshot before the cluster is bootstrapped")
-	}
 	select {
 	case c.busy <- struct{}{}:
 	case <-ctx.Done():
@@ -231,15 +228,10 @@ func (c *Compactor) Snapshot(ctx context.Context) error {
 	case <-c.host.Ctx.Done():
 		return host.ErrStopped
 	}
-	if err := c.checkSpace(); err != nil {
-		<-c.busy
+	done := make(chan error, 1)
+	if err := c.startRequested(func(err error) { done <- err }); err != nil {
 		return err
 	}
-	done := make(chan error, 1)
-	// Truncate at least the first entry, so that an empty node must start from this snapshot. This
-	// lets an operator rebuild a node without replaying an entry that makes the process crash.
-	limit := int64(min(r.AppliedIndex(), maxTrailing)) - 1
-	c.snapshot(r, limit, func(err error) { done <- err })
 	select {
 	case err := <-done:
 		return err
@@ -248,6 +240,39 @@ func (c *Compactor) Snapshot(ctx context.Context) error {
 	case <-c.host.Ctx.Done():
 		return host.ErrStopped
 	}
+}
+
+// Start is like Snapshot, but does not wait and only logs a failure. It returns false, without
+// taking a snapshot, if one is in progress.
+func (c *Compactor) Start() bool {
+	if !c.tryAcquire() {
+		return false
+	}
+	if err := c.startRequested(func(error) {}); err != nil {
+		c.host.Log.Warn("snapshot failed", "err", err)
+	}
+	return true
+}
+
+// startRequested starts a snapshot on request. The caller must hold c.busy.
+func (c *Compactor) startRequested(done func(error)) (err error) {
+	r := c.host.Raft()
+	switch {
+	case c.host.Ctx.Err() != nil:
+		err = host.ErrStopped
+	case r == nil:
+		err = errors.New("cannot take a snapshot before the cluster is bootstrapped")
+	default:
+		err = c.checkSpace()
+	}
+	if err != nil {
+		<-c.busy
+		return err
+	}
+	// Truncate at least the first entry, so that an empty node must start from this snapshot. This
+	// lets an operator rebuild a node without replaying an entry that makes the process crash.
+	c.snapshot(r, int64(min(r.AppliedIndex(), maxTrailing))-1, done)
+	return nil
 }
 
 // snapshot takes a snapshot in the background and retains at most limit trailing entries. The
@@ -270,10 +295,11 @@ func (c *Compactor) snapshot(r *raft.Raft, limit int64, done func(error)) {
 		} else if !errors.Is(err, host.ErrStopped) {
 			c.host.Log.Warn("snapshot failed", "err", err)
 		}
-		c.finish(err)
+		c.record(err)
 		if c.observe != nil {
 			c.observe(took, err)
 		}
+		<-c.busy // last, so that whoever sees the snapshot end also sees its result
 		done(err)
 	})
 }

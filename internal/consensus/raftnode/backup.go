@@ -5,6 +5,8 @@ import (
 	"io"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/consensus/compaction"
 )
 
 // OpenSnapshot opens the newest snapshot for a backup. Unless reuse is set, it first takes a
@@ -34,6 +36,9 @@ func (n *Node) LogBytes() uint64 { return n.store.Logs.Stats().Bytes }
 
 // Snapshot takes a snapshot and truncates the log; see compaction.Compactor.Snapshot.
 func (n *Node) Snapshot(ctx context.Context) error { return n.compaction.Snapshot(ctx) }
+
+// Compactor returns the component that takes the node's snapshots.
+func (n *Node) Compactor() *compaction.Compactor { return n.compaction }
 
 // RecoveryHorizon returns the earliest cluster time (in milliseconds) that is available for
 // point-in-time recovery and whether that time is known.

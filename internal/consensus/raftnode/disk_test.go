@@ -309,6 +309,36 @@ func TestWorkTriggersSnapshot(t *testing.T) {
 	})
 }
 
+// An automatic snapshot counts as running until its result has been reported. Meanwhile, no other
+// snapshot starts.
+func TestAutomaticSnapshotCountsAsRunning(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		var work atomic.Uint64
+		reporting, proceed := make(chan struct{}, 2), make(chan struct{})
+		m := single(t, func(cfg *raftnode.Config) {
+			cfg.Log.Work = work.Load
+			cfg.Observe.Snapshot = func(time.Duration, error) {
+				reporting <- struct{}{}
+				<-proceed
+			}
+		})
+		eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
+		snapshots := m.node.Compactor()
+		work.Store(11_000_000_000)
+		<-reporting
+		if !snapshots.Running() || snapshots.Start() {
+			t.Error("the automatic snapshot does not count as running")
+		}
+		close(proceed)
+		eventually(t, "the end of the snapshot", func() bool { return !snapshots.Running() })
+		if !snapshots.Start() {
+			t.Fatal("no snapshot was started")
+		}
+		<-reporting
+	})
+}
+
 // Snapshot succeeds on demand, even if nothing has changed.
 func TestSnapshotOnDemand(t *testing.T) {
 	t.Parallel()

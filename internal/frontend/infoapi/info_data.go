@@ -16,18 +16,13 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-func boolToInt(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
-}
+func boolToInt(b bool) int64 { return resp.Flag(b).Int64() }
 
 func (r *report) persistence() {
-	st := nodeapi.SaveStatus{LastOK: true, LastSeconds: -1}
+	st, running := nodeapi.SaveStatus{LastOK: true, LastSeconds: -1}, false
 	ephemeral := r.src.Identity.Ephemeral
-	if p := r.src.Persist; p != nil && !ephemeral { // a snapshot in memory is not a save
-		st = p.Status()
+	if p := r.src.Persist; !ephemeral { // a snapshot in memory is not a save
+		running, st = p.Running(), p.Status() // in this order, a finished snapshot is in st
 	}
 	status := "ok"
 	if !st.LastOK {
@@ -36,7 +31,7 @@ func (r *report) persistence() {
 	r.line("loading", boolToInt(r.src.Roles.Role().Loading))
 	r.line("async_loading", 0)
 	r.line("rdb_changes_since_last_save", st.Changes)
-	r.line("rdb_bgsave_in_progress", boolToInt(st.Running))
+	r.line("rdb_bgsave_in_progress", boolToInt(running))
 	r.line("rdb_last_save_time", st.LastUnix)
 	r.line("rdb_last_bgsave_status", status)
 	r.line("rdb_last_bgsave_time_sec", st.LastSeconds)

@@ -38,7 +38,7 @@ type Reporter struct {
 	Node        Source // may be nil
 	Roles       topology.Roles
 	Replication topology.Replication
-	Persist     nodeapi.Persister
+	Persist     nodeapi.Persistence
 	Upstream    *psyncserver.Server // may be nil
 	Hub         *pubsub.Hub         // may be nil
 }

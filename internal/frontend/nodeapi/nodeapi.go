@@ -1,5 +1,5 @@
-// Package nodeapi implements the Redis commands that administer a node, such as CONFIG, SHUTDOWN
-// and REPLICAOF. It delegates the work to the interfaces in Config.
+// Package nodeapi implements the Redis commands that administer a node, such as CONFIG, SAVE and
+// SHUTDOWN. It delegates the work to the interfaces in Config.
 package nodeapi
 
 import (
@@ -17,7 +17,7 @@ import (
 // Log.
 type Config struct {
 	Settings   Settings
-	Persist    Persister
+	Persist    Persistence
 	Joiner     Joiner
 	ResetStats func() // implements CONFIG RESETSTAT
 	// Shutdown is called once for each SHUTDOWN command. If it returns nil, the connection closes
@@ -40,13 +40,17 @@ type Conn interface {
 func Commands() []*command.Spec {
 	lastSave := command.LocalSpec("lastsave", 1, command.FlagsAnytime|command.FlagFast, "1.0.0", lastSave).WithDocs("", "Returns the Unix timestamp of the last completed snapshot.")
 	lastSave.Tips, lastSave.PerNode = []string{"nondeterministic_output"}, true
+	const saving = command.FlagAdmin | command.FlagNoScript | command.FlagNoAsyncLoading
+	bgSave := command.LocalSpec("bgsave", -1, saving|command.FlagDurable, "1.0.0", bgSave).WithDocs("[SCHEDULE]", "Takes a snapshot in the background.")
+	save := command.LocalSpec("save", 1, saving|command.FlagNoMulti|command.FlagDurable, "1.0.0", Save).WithDocs("", "Takes a snapshot and waits for it to complete.")
+	save.Complexity = "O(N) where N is the total number of keys in all databases"
 	const syntax = "<host port | NO ONE>"
 	const summary = "Joins an empty node to the given node's cluster, or bootstraps a new cluster with NO ONE."
 	// These commands are allowed while loading, because the node has not joined a cluster yet.
 	of := command.LocalSpec("replicaof", 3, command.FlagsAdmin|command.FlagDurable, "5.0.0", replicaOf).WithDocs(syntax, summary)
 	slave := command.LocalSpec("slaveof", 3, command.FlagsAdmin|command.FlagDurable, "1.0.0", replicaOf).WithDocs(syntax, summary)
 	slave.Deprecated, slave.ReplacedBy = "5.0.0", "`REPLICAOF`"
-	return []*command.Spec{lastSave, ShutdownSpec(), configSpec(), of, slave}
+	return []*command.Spec{lastSave, bgSave, save, ShutdownSpec(), configSpec(), of, slave}
 }
 
 // Caller identifies the user and command behind a request to the master. The master uses it to
@@ -72,17 +76,44 @@ type SaveStatus struct {
 	LastUnix    int64 // Unix time of the last snapshot, or of startup if there has been none
 	LastOK      bool  // the last snapshot succeeded
 	LastSeconds int   // duration of the last snapshot; -1 if there has been none
-	Running     bool
 	Saves       int64 // snapshots since startup
 	Changes     int64 // commands applied since the last snapshot
 }
 
-// Persister takes snapshots.
-type Persister interface {
-	// Save takes a snapshot and waits for it to complete.
-	Save(ctx context.Context) error
-	// Status returns the snapshot statistics. It must be cheap.
-	Status() SaveStatus
+// Snapshotter takes the node's snapshots, one at a time.
+type Snapshotter interface {
+	// Snapshot waits for any snapshot in progress, takes another, and waits for that to complete.
+	Snapshot(ctx context.Context) error
+	// Start starts a snapshot. It returns false if one is already in progress.
+	Start() bool
+	// Running reports whether a snapshot is in progress, whatever triggered it.
+	Running() bool
+}
+
+// Persistence backs SAVE, BGSAVE and the reports on them.
+type Persistence struct {
+	Snapshotter
+	Status func() SaveStatus // must be cheap
+}
+
+// Save implements SAVE.
+func Save(c Conn, _ [][]byte) resp.Value {
+	if err := c.Node().Persist.Snapshot(c.Context()); err != nil {
+		c.Node().Log.Error("snapshot failed", "err", err)
+		return resp.Err(resp.ErrSaveFailed)
+	}
+	return resp.OK
+}
+
+// bgSave implements BGSAVE. SCHEDULE is ignored, because snapshots never wait for other jobs.
+func bgSave(c Conn, args [][]byte) resp.Value {
+	switch {
+	case len(args) > 2 || (len(args) == 2 && !command.IsKeyword(args[1], "SCHEDULE")):
+		return resp.Err(resp.ErrSyntax)
+	case !c.Node().Persist.Start():
+		return resp.Err(resp.ErrSaving)
+	}
+	return resp.Simple("Background saving started")
 }
 
 func lastSave(c Conn, _ [][]byte) resp.Value {

@@ -1,7 +1,6 @@
 package monitor
 
 import (
-	"context"
 	"sync"
 	"time"
 
@@ -10,44 +9,25 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// Snapshots takes snapshots on demand, for SAVE and BGSAVE, and keeps statistics on all of the
-// node's snapshots. It is safe for concurrent use.
+// Snapshots keeps statistics on the node's finished snapshots. It is safe for concurrent use.
 type Snapshots struct {
 	clock clock.Clock
 	fsm   *raftfsm.FSM
-	take  func(ctx context.Context) error
 
 	mu      sync.Mutex
-	running int                // calls to Save in progress
-	last    nodeapi.SaveStatus // Status fills in the Running and Changes fields
+	last    nodeapi.SaveStatus // Status fills in the Changes field
 	applied uint64             // number of applied commands at the last snapshot
 }
 
-var _ nodeapi.Persister = (*Snapshots)(nil)
-
-// NewSnapshots returns a Snapshots that uses the given function to take snapshots.
-func NewSnapshots(c clock.Clock, fsm *raftfsm.FSM, take func(context.Context) error) *Snapshots {
+// NewSnapshots returns a Snapshots that has seen no snapshot yet.
+func NewSnapshots(c clock.Clock, fsm *raftfsm.FSM) *Snapshots {
 	return &Snapshots{
-		clock: c, fsm: fsm, take: take,
+		clock: c, fsm: fsm,
 		last: nodeapi.SaveStatus{LastUnix: c.WallMilli() / 1000, LastOK: true, LastSeconds: -1},
 	}
 }
 
-// Save takes a snapshot and waits for it to complete. It succeeds even if nothing has changed since
-// the last snapshot.
-func (s *Snapshots) Save(ctx context.Context) error {
-	s.count(1)
-	defer s.count(-1)
-	return s.take(ctx)
-}
-
-func (s *Snapshots) count(delta int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.running += delta
-}
-
-// Observe records the outcome of a snapshot, whether or not Save started it.
+// Observe records the outcome of a snapshot.
 func (s *Snapshots) Observe(took time.Duration, err error) {
 	applied := s.fsm.Stats().Commands
 	s.mu.Lock()
@@ -68,7 +48,6 @@ func (s *Snapshots) Status() nodeapi.SaveStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	saves := s.last
-	saves.Running = s.running > 0
 	saves.Changes = int64(applied - s.applied)
 	return saves
 }
