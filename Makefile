@@ -68,7 +68,7 @@ test: install-base ## test every capability once; needs no root (10 minutes)
 ci: lint test race libraries ## run what every change must pass (25 minutes)
 
 # The other packages are single-threaded.
-CONCURRENT := . ./cmd/... ./holdfasttest ./raftfsm ./respserver ./sentinelapi ./store ./internal/node ./internal/redis/pubsub \
+CONCURRENT := . ./cmd/... ./holdfasttest ./raftfsm ./respserver ./sentinelapi ./store ./internal/node/... ./internal/redis/pubsub \
 	$(addprefix ./internal/,$(addsuffix /...,consensus frontend ha migrate ops security sys))
 
 race: install-base ## run the tests of concurrent packages with the race detector
@@ -169,7 +169,7 @@ fmt: ## format the code
 	$(TOOL) golangci-lint fmt
 
 docs: ## regenerate the generated documents
-	$(GO) test -count=1 -run 'Document(Is|$$)' ./internal/config ./internal/node ./integration/bench/page ./integration/sessions -rewrite
+	$(GO) test -count=1 -run 'Document(Is|$$)' ./internal/config ./internal/node/... ./integration/bench/page ./integration/sessions -rewrite
 
 vuln: ## check dependencies for known vulnerabilities (queries vuln.go.dev)
 	$(TOOL) govulncheck ./...

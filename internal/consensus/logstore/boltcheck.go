@@ -108,7 +108,8 @@ func readMeta(page []byte) (m boltMeta, err error) {
 	return m, nil
 }
 
-// visit checks a page and its descendants. It panics on out-of-range offsets; see raftlog.RecoverCorrupt.
+// visit checks a page and its descendants. It panics on out-of-range offsets; see
+// raftlog.RecoverCorrupt.
 func (p *boltPages) visit(id uint64) error {
 	if id < 2 || id >= p.end || p.seen[id] {
 		return errPage
