@@ -312,8 +312,9 @@ func TestReopenJoinsClusterAfterReplicaof(t *testing.T) {
 	}
 	defer joined.Close()
 	waitReady(t, joined)
-	c := dial(t, joined)
 	testkit.Eventually(t, timeout, "the key is replicated", func() error {
+		c := dial(t, joined) // a change of role closes the connections
+		defer c.Close()
 		got, err := c.Do("GET", "k")
 		return errors.Join(err, testkit.Check(string(got.Text) == "v", "GET returned %v", got))
 	})

@@ -10,7 +10,7 @@ import (
 )
 
 func TestSessionSurvivesFailover(t *testing.T) {
-	cluster := holdfasttest.StartCluster(t, 3)
+	cluster := holdfasttest.StartCluster(t, 3, "election-timeout 1s")
 	client := redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName:    cluster.MasterName(),
 		SentinelAddrs: cluster.SentinelAddrs(),
