@@ -177,7 +177,7 @@ func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testk
 	if err := client.Send("EVAL", "redis.call('incr', 'done') "+spinScript, "0", loops); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, harness.Timeout, "the master is busy", func() error {
+	testkit.Eventually(t, scriptTimeout, "the master is busy", func() error {
 		return testkit.Check(cpuTime(t, master)-before > time.Second, "not yet")
 	})
 	return client

@@ -7,12 +7,13 @@ import (
 	"time"
 )
 
+// These tests are not parallel, because their loops would delay the workers of the other tests.
+
 func random() *rand.Rand { return rand.New(rand.NewPCG(1, 2)) }
 
 // The schedules of all connections add up to exactly rate × duration commands. Each command is due
 // within its own slot.
 func TestScheduleMatchesRate(t *testing.T) {
-	t.Parallel()
 	for _, o := range []Options{
 		{Connections: 200, Rate: 5000, Duration: 10 * time.Second},
 		{Connections: 7, Rate: 100, Duration: 1500 * time.Millisecond},
@@ -47,7 +48,6 @@ func TestScheduleMatchesRate(t *testing.T) {
 // Commands are chosen in the documented proportions: out of 900, 500 are GET, 280 EXPIRE, 100 SET,
 // 15 DEL, and 5 SCAN or MGET.
 func TestCommandMixProportions(t *testing.T) {
-	t.Parallel()
 	const draws = 900_000
 	got := map[string]int{}
 	shares, r := commandMix(), random()
@@ -65,7 +65,6 @@ func TestCommandMixProportions(t *testing.T) {
 
 // Value sizes follow the distribution in the bands table, with a mean of about 1,150 bytes.
 func TestValueSizes(t *testing.T) {
-	t.Parallel()
 	const n = 100_000
 	v := newValues(1)
 	in, sum := make([]int, len(bands)), 0
@@ -93,7 +92,6 @@ func TestValueSizes(t *testing.T) {
 
 // A value matches only its own session, version and seed, and corruption is detected.
 func TestValuesAreRecognized(t *testing.T) {
-	t.Parallel()
 	v := newValues(1)
 	good := []byte(v.value(12, 3))
 	if !v.matches(good, 12, 3) {
@@ -120,7 +118,6 @@ func TestValuesAreRecognized(t *testing.T) {
 
 // Keys are unique and have the same lengths as the keys of real session libraries.
 func TestKeysAreDistinct(t *testing.T) {
-	t.Parallel()
 	v := newValues(1)
 	seen := map[string]bool{}
 	for id := range 100_000 {
@@ -133,7 +130,6 @@ func TestKeysAreDistinct(t *testing.T) {
 }
 
 func TestOptions(t *testing.T) {
-	t.Parallel()
 	good := Options{Sessions: 10, Connections: 5, Rate: 1, Duration: time.Second, TTL: time.Second, Handover: HandoverKill}
 	if err := good.Check(); err != nil {
 		t.Error(err)
