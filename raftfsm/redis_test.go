@@ -20,12 +20,8 @@ import (
 // sends commands to the server.
 func startRedis(t *testing.T, dir string) func(args ...string) string {
 	t.Helper()
-	path, err := exec.LookPath("redis-server")
-	if err != nil {
-		t.Skip("redis-server is not installed")
-	}
 	socket := filepath.Join(dir, "s")
-	cmd := exec.Command(path, "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "",
+	cmd := exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "",
 		"--appendonly", "yes", "--appendfilename", "export.aof")
 	var out bytes.Buffer
 	cmd.Stdout = &out

@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"syscall"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // A crashing node leaves no core dump, even if core dumps are enabled.
@@ -39,7 +41,7 @@ func TestCrashLeavesNoCoreDump(t *testing.T) {
 		case name == "a node" && status.CoreDump():
 			t.Error("the node dumped core")
 		case name != "a node" && !status.CoreDump():
-			t.Skip("core dumps are disabled on this machine")
+			testkit.Unavailable(t, "core dumps are disabled on this machine")
 		}
 	}
 }

@@ -3,7 +3,6 @@ package command_test
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"strconv"
 	"testing"
 	"time"
@@ -19,7 +18,7 @@ func large(t *testing.T) (m *memory, n int) {
 	t.Helper()
 	m, n = newMemory(t, 2), 100_000
 	switch {
-	case os.Getenv("HOLDFAST_FULL") != "":
+	case testkit.Full():
 		n = 1_000_000
 	case testing.Short():
 		n = 20_000

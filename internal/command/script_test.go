@@ -2,7 +2,6 @@ package command_test
 
 import (
 	"flag"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -109,12 +108,9 @@ func parsed(tb testing.TB, path string) *script.Script {
 	return s
 }
 
-// startOracle starts a real redis-server, or skips the test if redis-server is not installed.
+// startOracle starts a real redis-server.
 func startOracle(tb testing.TB) *testkit.Redis {
 	tb.Helper()
-	if _, err := exec.LookPath("redis-server"); err != nil {
-		tb.Skip("redis-server is not installed")
-	}
 	return testkit.StartRedis(tb, oracleDirectives...)
 }
 

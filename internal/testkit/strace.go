@@ -11,8 +11,12 @@ import (
 // A FileTrace is the path of a log of the system calls that take a file name.
 type FileTrace string
 
-// NewFileTrace returns a trace in a temporary directory.
-func NewFileTrace(tb testing.TB) FileTrace { return FileTrace(filepath.Join(tb.TempDir(), "trace")) }
+// NewFileTrace returns a trace in a temporary directory. It skips the test if strace is missing.
+func NewFileTrace(tb testing.TB) FileTrace {
+	tb.Helper()
+	Need(tb, "strace")
+	return FileTrace(filepath.Join(tb.TempDir(), "trace"))
+}
 
 // Args returns the arguments that make strace run a command and record all of its threads.
 func (f FileTrace) Args(command ...string) []string {

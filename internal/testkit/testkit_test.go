@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -220,9 +219,6 @@ func TestParseInfo(t *testing.T) {
 
 // The reference Redis server starts, replicates, and has the expected version.
 func TestRedisOracle(t *testing.T) {
-	if _, err := exec.LookPath("redis-server"); err != nil || testing.Short() {
-		t.Skip("slow test that requires redis-server")
-	}
 	master := testkit.StartRedis(t)
 	replica := testkit.StartReplica(t, master)
 	testkit.MustDial(t, master.Addr()).MustDo(t, "SET", "a", "b")

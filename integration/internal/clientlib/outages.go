@@ -162,7 +162,7 @@ func (o *OutageTable) String() string {
 
 // Markers around the table in docs/guides/clients.md.
 const (
-	tableBegin = "<!-- outages: written by BenchmarkSentinelClientOutages in integration/clients with -write-outages -->\n"
+	tableBegin = "<!-- outages: written by BenchmarkSentinelClientOutages with -write-outages -->\n"
 	tableEnd   = "<!-- end of outages -->\n"
 )
 

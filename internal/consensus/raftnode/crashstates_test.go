@@ -128,9 +128,7 @@ func crashStates(t testing.TB, o childTask, done func() bool) (dirs []string) {
 	if testkit.RaceEnabled {
 		t.Skip("the race detector does not cover child processes")
 	}
-	if _, err := exec.LookPath("strace"); err != nil {
-		t.Skip("strace is not installed")
-	}
+	testkit.Need(t, "strace")
 	text, err := json.Marshal(o)
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // Segments use direct I/O if the file system supports it.
@@ -65,7 +67,7 @@ func TestReopenedSegmentIsWrittenAsynchronously(t *testing.T) {
 		}
 	}
 	if f.declined > 0 {
-		t.Skip("the disk does not accept asynchronous writes")
+		testkit.Unavailable(t, "the disk does not accept asynchronous writes")
 	}
 	f = reopen(t, d, f)
 	// Read the segment, as raft-wal does to find its end.

@@ -193,9 +193,6 @@ func knownToDiffer(rules []string) bool {
 // creates a second user on the server from the rules that this package prints, and checks that the
 // server lists both users identically.
 func TestRandomRulesMatchRedis(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts redis-server")
-	}
 	const sets, calls = 10_000, 6
 	client := testkit.MustDial(t, testkit.StartRedis(t, "--logfile", "redis.log").Addr())
 	seed := rand.Uint64()

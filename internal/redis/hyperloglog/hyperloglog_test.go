@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"strconv"
 	"testing"
 
@@ -58,9 +57,6 @@ func (w *mirror) compare() {
 
 // Encoded bytes and estimates match Redis's after random adds and merges, in both encodings.
 func TestSketchesMatchRedis(t *testing.T) {
-	if _, err := exec.LookPath("redis-server"); err != nil {
-		t.Skip("redis-server is not installed")
-	}
 	client := testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

@@ -220,9 +220,6 @@ log(pcall(function() `)
 
 // Random programs produce the same results and errors as in redis-server.
 func TestRandomProgramsMatchRedis(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs redis-server")
-	}
 	if *seed == 0 {
 		*seed = time.Now().UnixNano()
 	}

@@ -4,7 +4,6 @@ import (
 	"flag"
 	"math"
 	"math/rand/v2"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -61,13 +60,10 @@ local out = {}
 
 // Every library function returns the same results as in Redis, including for invalid arguments.
 func TestLibrariesMatchRedis(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts redis-server")
-	}
 	if *seed == 0 {
 		*seed = time.Now().UnixNano()
 	}
-	if os.Getenv("HOLDFAST_FULL") != "" {
+	if testkit.Full() {
 		*scripts *= 100
 	}
 	s := generator{rand.New(rand.NewPCG(uint64(*seed), 0))}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/security/pki"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 const year = 365 * 24 * time.Hour
@@ -37,7 +38,9 @@ func issue(t *testing.T, a *pki.Authority, o pki.Request) pki.Issued {
 }
 
 // verify uses openssl to check the certificate in one directory against the CAs in another.
-func verify(trusting, presented string, more ...string) error {
+func verify(t *testing.T, trusting, presented string, more ...string) error {
+	t.Helper()
+	testkit.Need(t, "openssl")
 	cert := filepath.Join(presented, pki.CertFile)
 	args := append([]string{"verify", "-x509_strict", "-CAfile", filepath.Join(trusting, pki.AuthorityFile), "-untrusted", cert}, more...)
 	if out, err := exec.Command("openssl", append(args, cert)...).CombinedOutput(); err != nil {
@@ -80,7 +83,7 @@ func TestOpenSSLAcceptsTheCertificates(t *testing.T) {
 		{client.Dir, []string{"-purpose", "sslserver"}, false},
 		{foreign.Dir, nil, false},
 	} {
-		if err := verify(client.Dir, k.presented, k.more...); (err == nil) != k.fine {
+		if err := verify(t, client.Dir, k.presented, k.more...); (err == nil) != k.fine {
 			t.Errorf("%s %v: %v", k.presented, k.more, err)
 		}
 	}
@@ -113,7 +116,7 @@ func TestRenewalKeepsKeysAndAddresses(t *testing.T) {
 	if bytes.Equal(key, read(t, first.Dir, pki.KeyFile)) {
 		t.Error("the private key was not replaced")
 	}
-	if err := verify(first.Dir, first.Dir); err != nil {
+	if err := verify(t, first.Dir, first.Dir); err != nil {
 		t.Error(err)
 	}
 }
@@ -144,7 +147,7 @@ func TestCAIsReplacedWithoutDowntime(t *testing.T) {
 	}
 	issue(t, a, pki.Request{Name: "n1", Node: true})
 	for _, pair := range [][2]string{{old, subdir}, {subdir, old}, {subdir, subdir}} {
-		if err := verify(pair[0], pair[1], "-purpose", "sslserver"); err != nil {
+		if err := verify(t, pair[0], pair[1], "-purpose", "sslserver"); err != nil {
 			t.Errorf("verifying %s against the CAs of %s: %v", pair[1], pair[0], err)
 		}
 	}
@@ -158,10 +161,10 @@ func TestCAIsReplacedWithoutDowntime(t *testing.T) {
 		}
 	}
 	issue(t, open(t, dir, now), pki.Request{Name: "n1", Node: true})
-	if err := verify(subdir, subdir); err != nil {
+	if err := verify(t, subdir, subdir); err != nil {
 		t.Error(err)
 	}
-	if verify(subdir, old) == nil || verify(old, subdir) == nil {
+	if verify(t, subdir, old) == nil || verify(t, old, subdir) == nil {
 		t.Error("the removed CA is still trusted")
 	}
 }
@@ -191,7 +194,7 @@ func TestInterruptedReplacementRecovers(t *testing.T) {
 			}
 		}
 		issued := issue(t, open(t, dir, now), pki.Request{Name: "n1", Node: true})
-		if err := errors.Join(verify(issued.Dir, issued.Dir), verify(filepath.Join(before, "n1"), issued.Dir)); err != nil {
+		if err := errors.Join(verify(t, issued.Dir, issued.Dir), verify(t, filepath.Join(before, "n1"), issued.Dir)); err != nil {
 			t.Errorf("after %v: %v", steps[:n], err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/sys/durable"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // names returns the names of the files in a directory.
@@ -189,7 +190,7 @@ func TestRestrictWholeTree(t *testing.T) {
 
 func TestCopyOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can change file primacy")
+		testkit.Unavailable(t, "only root can change file ownership")
 	}
 	root, like := t.TempDir(), filepath.Join(t.TempDir(), "like")
 	file := filepath.Join(root, "f")

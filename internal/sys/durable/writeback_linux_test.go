@@ -21,7 +21,7 @@ func TestWriteFileReportsWritebackErrors(t *testing.T) {
 		return
 	}
 	if os.Geteuid() != 0 {
-		t.Skip("only root can mount an image")
+		testkit.Unavailable(t, "only root can mount an image")
 	}
 	const part = 2 << 20
 	dir := t.TempDir()

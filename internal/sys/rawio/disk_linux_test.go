@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 const block = 4096
@@ -22,7 +24,7 @@ func newDisk(t *testing.T) *Disk {
 	t.Helper()
 	d, err := NewDisk()
 	if err != nil {
-		t.Skip("asynchronous I/O is not allowed here:", err)
+		testkit.Unavailable(t, "asynchronous I/O is not allowed here: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := d.Close(); err != nil {
@@ -46,7 +48,7 @@ func directFile(t *testing.T, size int) *os.File {
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|syscall.O_DIRECT, 0)
 	if err != nil {
-		t.Skip("the temporary directory does not support direct I/O:", err)
+		testkit.Unavailable(t, "the temporary directory does not support direct I/O: %v", err)
 	}
 	t.Cleanup(func() { _ = f.Close() }) // some tests have already closed it
 	return f
@@ -151,7 +153,7 @@ func TestClosedDisk(t *testing.T) {
 	f := directFile(t, block)
 	d, err := NewDisk()
 	if err != nil {
-		t.Skip("asynchronous I/O is not allowed here:", err)
+		testkit.Unavailable(t, "asynchronous I/O is not allowed here: %v", err)
 	}
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
