@@ -37,6 +37,7 @@ func startRedis(t *testing.T, dir string) func(args ...string) string {
 	})
 	var conn net.Conn
 	eventually(t, "redis-server accepts connections", func() bool {
+		var err error
 		conn, err = net.Dial("unix", socket)
 		return err == nil
 	})

@@ -1,6 +1,6 @@
 // Package clients_test runs real client libraries against Holdfast. The subdirectories hold the
-// programs that use the libraries. Because these need Node.js, Perl, PHP, Python and Ruby, the tests
-// are not part of short runs.
+// programs that use the libraries. Because these need Node.js, Perl, PHP, Python and Ruby, the
+// tests are not part of short runs.
 package clients_test
 
 import (

@@ -240,7 +240,8 @@ func counterKey(worker int) string { return fmt.Sprint("count:", worker) }
 // step runs one command of a worker's four-step cycle and checks the reply.
 func (j *counterLoad) step(worker, n int) (err error) {
 	ctx, key := context.Background(), counterKey(worker)
-	got, want := int64(0), j.counts[worker]+1
+	var got int64
+	want := j.counts[worker] + 1
 	switch n {
 	case 0, 1:
 		got, err = j.client.Incr(ctx, key).Result()

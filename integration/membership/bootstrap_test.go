@@ -215,8 +215,8 @@ func TestKillsDuringBootstrap(t *testing.T) {
 // waiting to bootstrap.
 func TestReplicaOfJoinsRunningNode(t *testing.T) {
 	t.Parallel()
-	// The second node must remain a replica. Joining takes many election timeouts, so the timeout is
-	// shorter than that of a stable cluster.
+	// The second node must remain a replica. Joining takes many election timeouts, so the timeout
+	// is shorter than that of a stable cluster.
 	args := []string{"--election-timeout", "1s", "--cluster-secret", "secret-of-all-three-nodes"}
 	first := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, JoinByReplicaof: true, Args: args}).Nodes[0]
 	second := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, JoinByReplicaof: true, Args: args}).Nodes[0]

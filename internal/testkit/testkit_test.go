@@ -258,52 +258,6 @@ func (r *fakeTB) Fatalf(string, ...any) { r.failed = true }
 func (r *fakeTB) Failed() bool          { return r.failed }
 func (r *fakeTB) Logf(string, ...any)   {}
 
-// Retry repeats a function until it passes or the attempts run out, and runs each attempt's
-// cleanups before the next attempt. A failure reported on the parent test stops the retries.
-func TestRetry(t *testing.T) {
-	for name, c := range map[string]struct {
-		// passes is the first attempt that passes; attempts is the expected number of attempts.
-		passes, attempts int
-		permanent        bool
-		failed           bool
-	}{
-		"passes first":      {passes: 1, attempts: 1},
-		"passes later":      {passes: 3, attempts: 3},
-		"never passes":      {passes: 9, attempts: 3, failed: true},
-		"permanent failure": {passes: 9, attempts: 1, permanent: true, failed: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			r := &fakeTB{TB: t}
-			attempts, open := 0, 0
-			testkit.Retry(r, 3, func(t testing.TB) {
-				attempts++
-				if open != 0 {
-					r.TB.Errorf("%d cleanups did not run", open)
-				}
-				open += 2
-				t.Cleanup(func() { open-- })
-				t.Cleanup(func() {
-					open--
-					if attempts < c.passes {
-						t.FailNow()
-					}
-				})
-				if c.permanent {
-					r.Errorf("lost")
-				}
-				if attempts == c.passes {
-					return
-				}
-				t.Error("first")
-				t.Fatalf("then %d", attempts)
-			})
-			if attempts != c.attempts || r.failed != c.failed || open != 0 {
-				t.Errorf("%d attempts, failed: %v, %d cleanups not run; want %+v", attempts, r.failed, open, c)
-			}
-		})
-	}
-}
-
 // CheckDocument detects a one-byte difference.
 func TestCheckDocumentDetectsStaleFile(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(testkit.Root(), "docs", "reference/metrics.md"))

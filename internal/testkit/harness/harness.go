@@ -58,10 +58,6 @@ func Quantile[T cmp.Ordered](values []T, q float64) T {
 	return sorted[min(int(q*float64(len(sorted))), len(sorted)-1)]
 }
 
-// Attempts returns the number of attempts for a test that can fail because of a busy machine or an
-// unexpected election. In full test runs, each test runs alone and gets a single attempt.
-func Attempts() int { return Pick(3, 1) }
-
 // MiB is one mebibyte in bytes.
 const MiB = 1 << 20
 
