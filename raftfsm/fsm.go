@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/crash"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -137,7 +138,7 @@ func New(cfg Config) *FSM {
 	}
 	f := &FSM{
 		cfg:       cfg,
-		proposals: newProposalTable(),
+		proposals: &proposalTable{open: map[proposalID]*proposal{}},
 		time:      newClusterClock(cfg.Clock),
 		decoder:   newEntryDecoder(cfg.Lookup),
 	}
@@ -547,13 +548,11 @@ func (m *watermark) wait(ctx context.Context, index uint64) error {
 	}
 	m.waits[w] = struct{}{}
 	m.mu.Unlock()
-	select {
-	case <-w.done:
+	if wake.Wait(ctx, w.done) {
 		return nil
-	case <-ctx.Done():
-		m.mu.Lock()
-		delete(m.waits, w)
-		m.mu.Unlock()
-		return ctx.Err()
 	}
+	m.mu.Lock()
+	delete(m.waits, w)
+	m.mu.Unlock()
+	return ctx.Err()
 }

@@ -30,7 +30,7 @@ func (p *Proposer) Establish(ctx context.Context, term uint64) error {
 	p.mu.Unlock()
 	p.notify()
 
-	if err := p.wait(ctx, x); err != nil {
+	if err := wake.Result(ctx, x.done); err != nil {
 		p.closeGate(epoch)
 		return err
 	}
@@ -136,7 +136,7 @@ func (p *Proposer) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 	p.mu.Unlock()
 	p.notify()
 	for _, x := range ops {
-		if err := p.wait(ctx, x); err != nil {
+		if err := wake.Result(ctx, x.done); err != nil {
 			return err
 		}
 	}
@@ -186,16 +186,7 @@ func (p *Proposer) execute(ctx context.Context, x *op) error {
 	p.mu.ops = append(p.mu.ops, x)
 	p.mu.Unlock()
 	p.notify()
-	return p.wait(ctx, x)
-}
-
-func (p *Proposer) wait(ctx context.Context, x *op) error {
-	select {
-	case err := <-x.done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return wake.Result(ctx, x.done)
 }
 
 // Established returns the term for which the gate is open, or 0 if it is closed.

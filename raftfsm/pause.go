@@ -1,6 +1,10 @@
 package raftfsm
 
-import "context"
+import (
+	"context"
+
+	"github.com/holdfast/holdfast/internal/sys/wake"
+)
 
 // pause represents a period during which the Proposer rejects new work even though its gate is
 // open.
@@ -22,9 +26,7 @@ func (p *Proposer) Pause(ctx context.Context) error {
 	p.mu.pause = x
 	p.mu.Unlock()
 	p.notify()
-	select {
-	case <-x.drained:
-	case <-ctx.Done():
+	if !wake.Wait(ctx, x.drained) {
 		return ctx.Err()
 	}
 	p.mu.Lock()

@@ -156,8 +156,6 @@ type proposalTable struct {
 	opened  func(p *proposal, term uint64)
 }
 
-func newProposalTable() *proposalTable { return &proposalTable{open: map[proposalID]*proposal{}} }
-
 func (f *proposalTable) add(p *proposal) {
 	f.mu.Lock()
 	f.open[p.id] = p

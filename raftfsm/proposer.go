@@ -212,9 +212,7 @@ func (p *Proposer) Run(ctx context.Context) error {
 			p.propose(next)
 			continue
 		}
-		select {
-		case <-p.wake:
-		case <-ctx.Done():
+		if !wake.Wait(ctx, p.wake) {
 			p.mu.Lock()
 			p.mu.closed = true
 			p.mu.Unlock()

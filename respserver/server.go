@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -274,11 +275,7 @@ func (s *Server) clients() []*client { return s.appendClients(nil) }
 func (s *Server) appendClients(dst []*client) []*client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	dst = slices.Grow(dst, len(s.mu.clients))
-	for _, c := range s.mu.clients {
-		dst = append(dst, c)
-	}
-	return dst
+	return slices.AppendSeq(slices.Grow(dst, len(s.mu.clients)), maps.Values(s.mu.clients))
 }
 
 // CloseClients closes client connections. Call it when the node stops being master. Idle
@@ -311,17 +308,13 @@ func (s *Server) housekeep(ctx context.Context) {
 	for quiet := 0; ; quiet++ {
 		if quiet > quietTicks {
 			t.Stop()
-			select {
-			case <-ctx.Done():
+			if !wake.Wait(ctx, s.tasks.arrived) {
 				return
-			case <-s.tasks.arrived:
 			}
 			t.Reset(clientconn.TickPeriod)
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.Wait(ctx, t.C) {
 			return
-		case <-t.C:
 		}
 		tick := s.tick.Add(1)
 		if now := s.cfg.Timeouts.Now(); now-counted >= clientconn.TickPeriod {

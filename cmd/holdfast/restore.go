@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
@@ -51,10 +52,8 @@ func (c *restoreClient) connect(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
 	defer cancel()
 	for err := c.master.connect(ctx); err != nil; err = c.master.connect(ctx) {
-		select { // wait for a failover to complete
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, retryInterval) { // wait for a failover to complete
 			return err
-		case <-time.After(retryInterval):
 		}
 	}
 	master := c.master.server

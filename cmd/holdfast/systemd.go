@@ -11,6 +11,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // socketVariable is set by systemd for services of Type=notify; see sd_notify(3).
@@ -101,12 +102,7 @@ func (s *systemd) monitor(ctx context.Context, n instance) {
 	}
 	every := time.NewTicker(s.watchdog / 2) // as sd_watchdog_enabled(3) recommends
 	defer every.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-every.C:
-		}
+	for wake.Wait(ctx, every.C) {
 		if err := n.Alive(s.watchdog); err != nil {
 			s.log.Error("node is unresponsive; skipping systemd watchdog ping", "err", err)
 			continue

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/durable"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // SpaceConfig configures disk space monitoring. The zero value disables it. The limits are lowered
@@ -126,17 +127,12 @@ func (s *Space) Run(ctx context.Context, changed, reclaim func()) {
 	}
 	tick := time.NewTicker(spaceInterval)
 	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			if s.refresh() {
-				changed()
-			}
-			if s.scarce.Load() {
-				reclaim()
-			}
+	for wake.Wait(ctx, tick.C) {
+		if s.refresh() {
+			changed()
+		}
+		if s.scarce.Load() {
+			reclaim()
 		}
 	}
 }

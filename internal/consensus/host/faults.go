@@ -4,6 +4,7 @@ package host
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -47,27 +48,20 @@ type faultPlan struct {
 // Hooks injects faults in builds with the "faults" tag.
 type Hooks struct {
 	plan    atomic.Pointer[faultPlan]
-	done    <-chan struct{} // closed when the node stops; set before plan
+	ctx     context.Context // done when the node stops; set before plan
 	flip    func(db int, key []byte) bool
 	delayed atomic.Int64 // monotonic time of the last delayed append, in ms
 }
 
 // Watch polls the fault file in dir until the node stops. flip corrupts a value and may be nil.
 func (h *Hooks) Watch(n *Host, dir string, flip func(db int, key []byte) bool) {
-	h.done, h.flip = n.Ctx.Done(), flip
+	h.ctx, h.flip = n.Ctx, flip
 	h.plan.Store(&faultPlan{})
 	path := filepath.Join(dir, faultFile)
 	last := h.reload(n, path, nil)
 	n.Tasks.Go(func() {
-		tick := time.NewTicker(faultPoll)
-		defer tick.Stop()
-		for {
-			select {
-			case <-h.done:
-				return
-			case <-tick.C:
-				last = h.reload(n, path, last)
-			}
+		for clock.Sleep(h.ctx, faultPoll) {
+			last = h.reload(n, path, last)
 		}
 	})
 }
@@ -100,15 +94,6 @@ func (h *Hooks) apply(n *Host, plan *faultPlan) {
 	}
 }
 
-func (h *Hooks) wait(d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-h.done:
-	}
-}
-
 // BeforeAppend injects a delay or a failure before a log append.
 func (h *Hooks) BeforeAppend() error {
 	plan := h.plan.Load()
@@ -116,14 +101,11 @@ func (h *Hooks) BeforeAppend() error {
 		return nil
 	}
 	if plan.StoreDelay > 0 && h.delayElapsed(plan.StoreEvery) {
-		h.wait(time.Duration(plan.StoreDelay) * time.Millisecond)
+		clock.Sleep(h.ctx, time.Duration(plan.StoreDelay)*time.Millisecond)
 	}
 	for h.plan.Load().Store == "hang" {
-		select {
-		case <-h.done:
+		if !clock.Sleep(h.ctx, faultPoll) {
 			return ErrStopped
-		default:
-			h.wait(faultPoll)
 		}
 	}
 	switch h.plan.Load().Store {
@@ -158,7 +140,7 @@ func (h *Hooks) Partitioned(peer string) error {
 		return nil
 	}
 	if d := plan.Delay[peer]; d > 0 {
-		h.wait(time.Duration(d) * time.Millisecond)
+		clock.Sleep(h.ctx, time.Duration(d)*time.Millisecond)
 	}
 	if slices.Contains(plan.Cut, peer) {
 		return errors.New("partitioned by fault injection")

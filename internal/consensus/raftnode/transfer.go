@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peernet"
 	"github.com/holdfast/holdfast/internal/consensus/roster"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 var (
@@ -161,10 +162,5 @@ func (n *Node) AwaitTransferEnd(ctx context.Context) error {
 func awaitFuture(ctx context.Context, future func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- future() }() // leaks if the future never resolves
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return wake.Result(ctx, done)
 }

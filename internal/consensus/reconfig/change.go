@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/host"
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/consensus/roster"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // change is a membership change in progress on the leader.
@@ -132,12 +133,7 @@ func (c *change) updateAddress(m roster.Member) {
 func (c *change) commit(ctx context.Context, what, id string, f func(r *raft.Raft) raft.IndexFuture) error {
 	done := make(chan error, 1)
 	c.cfg.Host.Background(changeTimeout, func() error { return c.cfg.Host.FailOnStop(f(c.raft)).Error() }, func(err error) { done <- err })
-	var err error
-	select {
-	case err = <-done:
-	case <-ctx.Done():
-		err = ctx.Err()
-	}
+	err := wake.Result(ctx, done)
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return fmt.Errorf("%s %s: nothing was changed: %w", what, id, err)

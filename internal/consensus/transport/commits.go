@@ -75,9 +75,7 @@ func (t *Transport) SendCommits(ctx context.Context, p *roster.Peer) {
 	for {
 		signaled := t.commits.signal.Next()
 		t.sendCommit(p)
-		select {
-		case <-signaled:
-		case <-ctx.Done():
+		if !wake.Wait(ctx, signaled) {
 			return
 		}
 	}

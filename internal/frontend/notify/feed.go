@@ -142,12 +142,7 @@ func (f *Feed) skipLocked() { f.mu.queue, f.mu.bytes, f.mu.gap = nil, 0, true }
 // Run delivers queued items until ctx is canceled.
 func (f *Feed) Run(ctx context.Context) error {
 	var spare []item
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-f.ready:
-		}
+	for wake.Wait(ctx, f.ready) {
 		f.mu.Lock()
 		queue, gap, upTo := f.mu.queue, f.mu.gap, f.enqueued.Load()
 		f.mu.queue, f.mu.bytes, f.mu.gap = spare, 0, false
@@ -166,6 +161,7 @@ func (f *Feed) Run(ctx context.Context) error {
 			spare = nil
 		}
 	}
+	return nil
 }
 
 func (f *Feed) deliver(x *item) {
@@ -207,9 +203,7 @@ func (f *Feed) Settle(ctx context.Context) error {
 			break
 		}
 		f.Flush() // the rest of the current entry may take long
-		select {
-		case <-progress:
-		case <-ctx.Done():
+		if !wake.Wait(ctx, progress) {
 			return ctx.Err()
 		}
 	}

@@ -204,12 +204,8 @@ func (u *Server) fullSync(to *idleConn, s *stream, f *follower, r *Request) erro
 // send streams changes to the replica. After a full sync it first waits for an acknowledgment,
 // because the replica recognizes the EOF mark only if no other data follows it.
 func (s *stream) send(ctx context.Context, to io.Writer, f *follower) error {
-	if !f.online.Load() {
-		select {
-		case <-f.ready:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	if !f.online.Load() && !wake.Wait(ctx, f.ready) {
+		return ctx.Err()
 	}
 	f.online.Store(true)
 	for sent := 0; ; {
@@ -223,9 +219,7 @@ func (s *stream) send(ctx context.Context, to io.Writer, f *follower) error {
 			continue
 		}
 		sent = 0
-		select {
-		case <-grown:
-		case <-ctx.Done():
+		if !wake.Wait(ctx, grown) {
 			return ctx.Err()
 		}
 	}

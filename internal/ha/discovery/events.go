@@ -154,12 +154,7 @@ func (e *Events) take(leader string) []logState {
 // Run publishes events until ctx is canceled. src is the Source that answers queries. Notify is
 // called on every heartbeat, which limits how long an event can be delayed.
 func (e *Events) Run(ctx context.Context, src *Source) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-e.pending:
-		}
+	for wake.Wait(ctx, e.pending) {
 		v := src.StableView()
 		if v == nil {
 			continue
@@ -176,6 +171,7 @@ func (e *Events) Run(ctx context.Context, src *Source) error {
 		}
 		e.publish(v)
 	}
+	return nil
 }
 
 // suspend discards the pending events of a cluster that rejects writes, because they would lead

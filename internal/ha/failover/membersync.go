@@ -63,12 +63,7 @@ func NewMemberSync(cfg MemberSyncConfig) *MemberSync {
 
 // Run commits changes until ctx is canceled.
 func (s *MemberSync) Run(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-s.pending:
-		}
+	for wake.Wait(ctx, s.pending) {
 		if v := s.cfg.View(); s.cfg.Roles.IsMaster() {
 			s.commitMembers(ctx, &v)
 			s.commitHealth(ctx, &v)
@@ -76,6 +71,7 @@ func (s *MemberSync) Run(ctx context.Context) error {
 			s.cfg.Handovers.yield(&v) //nolint:contextcheck // a handover has its own timeouts
 		}
 	}
+	return nil
 }
 
 func (s *MemberSync) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {

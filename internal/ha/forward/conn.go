@@ -316,12 +316,9 @@ func (c *Conn) read() {
 
 // wait returns the response body. The response must be of the given kind.
 func (x *request) wait(ctx context.Context, want byte) ([]byte, error) {
-	select {
-	case <-x.done:
-	case <-ctx.Done():
-		return nil, ErrUnknown
-	}
 	switch {
+	case !wake.Wait(ctx, x.done):
+		return nil, ErrUnknown
 	case x.err != nil:
 		return nil, x.err
 	case x.response.kind == want:

@@ -75,15 +75,11 @@ func (w *WallClocks) Skews() []Skew {
 
 // Run checks the clocks on every Beat until ctx is canceled.
 func (w *WallClocks) Run(ctx context.Context, isMaster func() bool) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-w.beat:
-		}
+	for wake.Wait(ctx, w.beat) {
 		w.fsm.Steer()
 		w.warn(w.Skews(), isMaster())
 	}
+	return nil
 }
 
 // warn logs skewed clocks. A replica reports only its own clock, and the master reports all clocks.

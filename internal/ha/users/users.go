@@ -109,12 +109,7 @@ func (u *Manager) Notify() {
 // Run adds any configured users that are missing from the cluster. It does so once after startup,
 // and returns when ctx is canceled.
 func (u *Manager) Run(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-u.pending:
-		}
+	for wake.Wait(ctx, u.pending) {
 		if !u.merged.Load() && u.merge(ctx) {
 			u.merged.Store(true)
 			u.logMismatchedPolicies()
@@ -128,6 +123,7 @@ func (u *Manager) Run(ctx context.Context) error {
 			}
 		}
 	}
+	return nil
 }
 
 // merge adds the missing users to the cluster. It returns false if it should be retried.
@@ -244,9 +240,7 @@ func (u *Manager) Execute(ctx context.Context, cmd []string) error {
 	b := command.NewBatch()
 	b.Requests = []command.Request{{Call: command.Call{Spec: spec, Args: args}}}
 	u.cfg.Proposer.Submit(b)
-	select {
-	case <-b.Done():
-	case <-ctx.Done():
+	if !wake.Wait(ctx, b.Done()) {
 		return resp.ErrInDoubt
 	}
 	r := &b.Requests[0]

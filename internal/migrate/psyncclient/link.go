@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // Position is a position in a Redis replication stream. The zero Position requests a full sync.
@@ -245,14 +246,9 @@ func (l *Link) Ack(offset int64) { l.acked.Store(offset) }
 func (l *Link) ackLoop(ctx context.Context) {
 	t := time.NewTicker(ackEvery)
 	defer t.Stop()
-	for {
-		if l.sendAck() != nil {
-			return // Next sees the error as well
-		}
-		select {
-		case <-ctx.Done():
+	for l.sendAck() == nil { // Next sees the error as well
+		if !wake.Wait(ctx, t.C) {
 			return
-		case <-t.C:
 		}
 	}
 }

@@ -103,17 +103,13 @@ func (m *Memory) CheckScripts(c *config.Config) error { return c.CheckScriptMemo
 
 // Run compacts the store and measures memory usage periodically until ctx is canceled.
 func (m *Memory) Run(ctx context.Context) error {
-	for beats := 1; ; beats++ {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-m.beat:
-			m.reclaim()
-			if beats%memoryBeats == 0 {
-				m.measure()
-			}
+	for beats := 1; wake.Wait(ctx, m.beat); beats++ {
+		m.reclaim()
+		if beats%memoryBeats == 0 {
+			m.measure()
 		}
 	}
+	return nil
 }
 
 // reclaim returns unused memory to the operating system. It releases the Go heap's free pages

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/ops/backup"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
@@ -134,12 +135,10 @@ func (l *liveRestore) catchUp(ctx context.Context) error {
 		}
 		if len(part.Entries) == 0 && end != 0 { // a reply can be sent just before its entry counts as applied
 			const pause = 10 * time.Millisecond
-			select {
-			case <-ctx.Done():
+			if !clock.Sleep(ctx, pause) {
 				return ctx.Err()
-			case <-time.After(pause):
-				idle += pause
 			}
+			idle += pause
 		}
 		end = cmp.Or(end, part.Last)
 		if err := l.apply(part.Entries); err != nil {

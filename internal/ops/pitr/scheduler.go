@@ -110,13 +110,7 @@ func (s *Scheduler) Refresh() {
 func (s *Scheduler) Run(ctx context.Context) error {
 	var w backup.Writer
 	from := s.cfg.Source.source()
-	for {
-		select {
-		case <-ctx.Done():
-			s.pruning <- struct{}{}
-			return nil
-		case <-s.due:
-		}
+	for wake.Wait(ctx, s.due) {
 		term, first, master := s.startAttempt(ctx)
 		if !master {
 			continue
@@ -135,6 +129,8 @@ func (s *Scheduler) Run(ctx context.Context) error {
 			s.prune(term, &w)
 		}
 	}
+	s.pruning <- struct{}{}
+	return nil
 }
 
 // prune deletes backups older than backup-keep. It runs in the background, because deleting

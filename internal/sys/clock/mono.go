@@ -3,6 +3,8 @@ package clock
 import (
 	"context"
 	"time"
+
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 var origin = time.Now()
@@ -29,10 +31,5 @@ func Deadline(d time.Duration) time.Time { return time.Now().Add(d) }
 func Sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
+	return wake.Wait(ctx, t.C)
 }

@@ -1,7 +1,10 @@
 // Package wake wakes goroutines that wait for an event.
 package wake
 
-import "sync"
+import (
+	"context"
+	"sync"
+)
 
 // Signal broadcasts an event to waiting goroutines. The zero value is ready to use, and it is safe
 // for concurrent use.
@@ -36,5 +39,25 @@ func Notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
+	}
+}
+
+// Wait receives from c and returns true, or returns false if ctx is done first.
+func Wait[T any](ctx context.Context, c <-chan T) bool {
+	select {
+	case <-c:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Result returns the error that it receives from c, or ctx.Err() if ctx is done first.
+func Result(ctx context.Context, c <-chan error) error {
+	select {
+	case err := <-c:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }
