@@ -16,7 +16,8 @@ import (
 )
 
 // blockReader reads a snapshot's blocks and returns only data with a valid checksum. No matter what
-// lengths the input declares, it never allocates more than one block beyond what it has read.
+// lengths the input declares, it never allocates more than one block beyond what it has read. After
+// an error, its methods return zero values.
 type blockReader struct {
 	r       io.Reader
 	kind    byte   // kind of the current block
@@ -24,6 +25,7 @@ type blockReader struct {
 	block   []byte
 	scratch []byte // buffer for data that spans blocks
 	seq     uint64
+	err     error // the first error
 }
 
 // maxScratch is the largest scratch buffer retained between reads.
@@ -78,23 +80,29 @@ func (b *blockReader) load() error {
 	return nil
 }
 
-// more reports whether more data of the given block kind follows.
-func (b *blockReader) more(kind byte) (bool, error) {
-	if len(b.rest) == 0 && b.kind != blockTrailer {
-		if err := b.load(); err != nil {
-			return false, err
-		}
+// fail records that the snapshot is corrupt, unless there has already been an error.
+func (b *blockReader) fail(why string) {
+	b.rest = nil
+	if b.err == nil {
+		b.err = fmt.Errorf("%w: %s", ErrBadSnapshot, why)
 	}
-	return b.kind == kind && len(b.rest) > 0, nil
+}
+
+// more reports whether more data of the given block kind follows.
+func (b *blockReader) more(kind byte) bool {
+	if b.err == nil && len(b.rest) == 0 && b.kind != blockTrailer {
+		b.err = b.load()
+	}
+	return b.kind == kind && len(b.rest) > 0
 }
 
 // take returns the next n bytes, which may span blocks of the current kind. The result is valid
 // until the next call.
-func (b *blockReader) take(n int) ([]byte, error) {
+func (b *blockReader) take(n int) []byte {
 	if n <= len(b.rest) {
 		p := b.rest[:n]
 		b.rest = b.rest[n:]
-		return p, nil
+		return p
 	}
 	kind := b.kind
 	if b.scratch = b.scratch[:0]; cap(b.scratch) > maxScratch {
@@ -105,54 +113,61 @@ func (b *blockReader) take(n int) ([]byte, error) {
 		b.scratch = append(b.scratch, b.rest[:m]...)
 		b.rest = b.rest[m:]
 		if len(b.scratch) == n {
-			return b.scratch, nil
+			return b.scratch
 		}
-		if ok, err := b.more(kind); err != nil {
-			return nil, err
-		} else if !ok {
-			return nil, fmt.Errorf("%w: record extends past the end of its section", ErrBadSnapshot)
+		if !b.more(kind) {
+			b.fail("record extends past the end of its section")
+			return nil
 		}
 	}
 }
 
-func (b *blockReader) uvarint(limit uint64) (uint64, error) {
+func (b *blockReader) readByte() byte {
+	if p := b.take(1); p != nil {
+		return p[0]
+	}
+	return 0
+}
+
+func (b *blockReader) uvarint(limit uint64) uint64 {
 	var n uint64
 	for shift := uint(0); shift < 64; shift += 7 {
-		p, err := b.take(1)
-		if err != nil {
-			return 0, err
+		p := b.take(1)
+		if p == nil {
+			return 0
 		}
 		n |= uint64(p[0]&0x7f) << shift
 		if p[0] < 0x80 {
 			if n > limit {
-				return 0, fmt.Errorf("%w: value out of range", ErrBadSnapshot)
+				b.fail("value out of range")
+				return 0
 			}
-			return n, nil
+			return n
 		}
 	}
-	return 0, fmt.Errorf("%w: varint overflows 64 bits", ErrBadSnapshot)
+	b.fail("varint overflows 64 bits")
+	return 0
 }
 
+// readBytes returns a length-prefixed string of at most limit bytes, valid until the next read.
+func (b *blockReader) readBytes(limit uint64) []byte { return b.take(int(b.uvarint(limit))) }
+
 // single returns a decoder for a section that consists of one block of the given kind.
-func (b *blockReader) single(kind byte) (decoder, error) {
-	if b.kind != kind || len(b.rest) == 0 {
-		if ok, err := b.more(kind); err != nil {
-			return decoder{}, err
-		} else if !ok {
-			return decoder{}, fmt.Errorf("%w: missing block %c", ErrBadSnapshot, kind)
-		}
+func (b *blockReader) single(kind byte) decoder {
+	if !b.more(kind) {
+		b.fail(fmt.Sprintf("missing block %c", kind))
 	}
 	d := decode(b.rest)
 	b.rest = nil
-	return d, nil
+	return d
 }
 
-// close checks that the block was decoded without errors or trailing bytes.
-func (d *decoder) close(kind byte) error {
+// close checks that d decoded its block without errors or trailing bytes, and returns b.err.
+func (b *blockReader) close(d *decoder, kind byte) error {
 	if !d.Done() {
-		return fmt.Errorf("%w: malformed block %c", ErrBadSnapshot, kind)
+		b.fail(fmt.Sprintf("malformed block %c", kind))
 	}
-	return nil
+	return b.err
 }
 
 // visitor receives a snapshot's contents in order. Any callback may be nil, and an error from one
@@ -228,10 +243,7 @@ func call[T any](fn func(T) error, arg T) error {
 }
 
 func (b *blockReader) readHeader() (snapshotHeader, error) {
-	d, err := b.single(blockHeader)
-	if err != nil {
-		return snapshotHeader{}, err
-	}
+	d := b.single(blockHeader)
 	h := snapshotHeader{
 		clusterID:   d.Text(),
 		incarnation: d.Uvarint(),
@@ -247,14 +259,11 @@ func (b *blockReader) readHeader() (snapshotHeader, error) {
 	if h.databases == 0 || h.clock < 0 {
 		d.Fail()
 	}
-	return h, d.close(blockHeader)
+	return h, b.close(&d, blockHeader)
 }
 
 func (b *blockReader) readSystem(visit func(sys store.System) error) error {
-	d, err := b.single(blockSystem)
-	if err != nil {
-		return err
-	}
+	d := b.single(blockSystem)
 	sys := store.System{ClusterID: d.Text(), HashSeed: [2]uint64{d.Fixed64(), d.Fixed64()}}
 	sys.Timestamp, sys.Ops = d.Int64(), d.Uvarint()
 	sys.Settings = d.settings()
@@ -271,145 +280,71 @@ func (b *blockReader) readSystem(visit func(sys store.System) error) error {
 		sys.Members[id] = d.member()
 	}
 	sys.Health = d.health()
+	var err error
 	if sys.Import, err = store.ParseImport(d.Text()); err != nil {
 		d.Fail()
 	}
 	if sys.Primacy, err = primacy.Parse(d.Text()); err != nil {
 		d.Fail()
 	}
-	if err := d.close(blockSystem); err != nil {
+	if err := b.close(&d, blockSystem); err != nil {
 		return err
 	}
 	return call(visit, sys)
 }
 
 func (b *blockReader) readShared(visit func(list iter.Seq2[store.SharedID, store.Shared]) error) error {
-	if ok, err := b.more(blockShared); err != nil || !ok {
-		return err
-	}
-	n, err := b.uvarint(2 * store.MaxShared)
-	if err != nil {
-		return err
+	if !b.more(blockShared) {
+		return b.err
 	}
 	list := map[store.SharedID]store.Shared{}
-	for range n {
-		id, rec, err := b.readSharedRecord()
-		if err != nil {
-			return err
+	for n := b.uvarint(2 * store.MaxShared); n > 0 && b.err == nil; n-- {
+		kind, deleted := store.SharedKind(b.readByte()), b.readByte() != 0
+		if b.err == nil && kind != store.SharedUser && kind != store.SharedPolicy {
+			return fmt.Errorf("%w: unknown shared record kind %d", ErrNewerSnapshot, kind)
 		}
-		list[id] = rec
+		version := b.uvarint(math.MaxUint64)
+		id := store.SharedID{Kind: kind, Name: b.readString(store.MaxSharedName)}
+		list[id] = store.Shared{Version: version, Contents: b.readString(store.MaxSharedContents), Deleted: deleted}
+	}
+	if b.err != nil {
+		return b.err
 	}
 	return call(visit, maps.All(list))
 }
 
-func (b *blockReader) readSharedRecord() (id store.SharedID, rec store.Shared, err error) {
-	p, err := b.take(2)
-	if err != nil {
-		return id, rec, err
-	}
-	id.Kind, rec.Deleted = store.SharedKind(p[0]), p[1] != 0
-	if id.Kind != store.SharedUser && id.Kind != store.SharedPolicy {
-		return id, rec, fmt.Errorf("%w: unknown shared record kind %d", ErrNewerSnapshot, id.Kind)
-	}
-	if rec.Version, err = b.uvarint(math.MaxUint64); err != nil {
-		return id, rec, err
-	}
-	if id.Name, err = b.readString(store.MaxSharedName); err != nil {
-		return id, rec, err
-	}
-	rec.Contents, err = b.readString(store.MaxSharedContents)
-	return id, rec, err
-}
-
 func (b *blockReader) readScripts(visit func(list []store.Script) error) error {
 	var list []store.Script
-	for {
-		if ok, err := b.more(blockScripts); err != nil {
-			return err
-		} else if !ok {
-			break
-		}
-		x, err := b.readScript()
-		if err != nil {
-			return err
-		}
+	for b.more(blockScripts) {
+		x := store.Script{Kind: store.ScriptKind(b.readByte()), Used: b.uvarint(math.MaxUint64)}
+		x.Name, x.Text = b.readString(store.MaxScriptBytes), b.readString(store.MaxScriptBytes)
 		list = append(list, x)
 	}
-	if len(list) == 0 {
-		return nil
+	if b.err != nil || len(list) == 0 {
+		return b.err
 	}
 	return call(visit, list)
 }
 
-func (b *blockReader) readScript() (x store.Script, err error) {
-	p, err := b.take(1)
-	if err != nil {
-		return x, err
-	}
-	x.Kind = store.ScriptKind(p[0])
-	if x.Used, err = b.uvarint(math.MaxUint64); err != nil {
-		return x, err
-	}
-	if x.Name, err = b.readString(store.MaxScriptBytes); err != nil {
-		return x, err
-	}
-	x.Text, err = b.readString(store.MaxScriptBytes)
-	return x, err
-}
-
-func (b *blockReader) readString(limit uint64) (string, error) {
-	n, err := b.uvarint(limit)
-	if err != nil {
-		return "", err
-	}
-	p, err := b.take(int(n))
-	return string(p), err
-}
+func (b *blockReader) readString(limit uint64) string { return string(b.readBytes(limit)) }
 
 func (b *blockReader) readDBMetas(databases int, visit func(db int, s store.DBMeta) error) error {
-	for db := range databases {
-		if ok, err := b.more(blockDBMeta); err != nil {
-			return err
-		} else if !ok {
-			return fmt.Errorf("%w: missing database metadata", ErrBadSnapshot)
+	for db := 0; db < databases && b.err == nil; db++ {
+		if !b.more(blockDBMeta) {
+			b.fail("missing database metadata")
 		}
-		s, err := b.readDBMeta(db)
-		if err != nil {
-			return err
+		if b.uvarint(maxDatabases) != uint64(db) {
+			b.fail("database metadata out of order")
 		}
-		if visit != nil {
-			if err := visit(db, s); err != nil {
-				return err
-			}
+		s := store.DBMeta{Epoch: b.uvarint(math.MaxUint64)}
+		for n := b.uvarint(maxRemovals); n > 0 && b.err == nil; n-- {
+			s.Removals = append(s.Removals, b.uvarint(math.MaxUint64))
+		}
+		if b.err == nil && visit != nil {
+			b.err = visit(db, s)
 		}
 	}
-	return nil
-}
-
-func (b *blockReader) readDBMeta(db int) (store.DBMeta, error) {
-	var s store.DBMeta
-	got, err := b.uvarint(maxDatabases)
-	if err == nil && got != uint64(db) {
-		err = fmt.Errorf("%w: database metadata out of order", ErrBadSnapshot)
-	}
-	if err != nil {
-		return s, err
-	}
-	if s.Epoch, err = b.uvarint(math.MaxUint64); err != nil {
-		return s, err
-	}
-	n, err := b.uvarint(maxRemovals)
-	if err != nil {
-		return s, err
-	}
-	for range n {
-		r, err := b.uvarint(math.MaxUint64)
-		if err != nil {
-			return s, err
-		}
-		s.Removals = append(s.Removals, r)
-	}
-	return s, nil
+	return b.err
 }
 
 // readData reads the keys and counts them per database. seed is the hash seed for values.
@@ -417,19 +352,12 @@ func (b *blockReader) readData(counts []uint64, seed uint64, v *visitor) error {
 	db := -1
 	keys := keyReader{seed: seed, done: v.key, oversized: v.oversized}
 	var buf [maxArgs + 4][]byte
-	for {
-		ok, err := b.more(blockData)
-		if err != nil {
-			return err
+	for b.more(blockData) {
+		kind, version, cmd := b.readByte(), b.uvarint(math.MaxUint64), b.readBytes(maxRecord)
+		if b.err != nil {
+			break
 		}
-		if !ok {
-			return keys.end()
-		}
-		kind, version, cmd, err := b.readRecord()
-		if err == nil {
-			err = call(v.command, cmd)
-		}
-		if err != nil {
+		if err := call(v.command, cmd); err != nil {
 			return err
 		}
 		args, err := parseCommand(cmd, buf[:0])
@@ -454,23 +382,10 @@ func (b *blockReader) readData(counts []uint64, seed uint64, v *visitor) error {
 			return err
 		}
 	}
-}
-
-func (b *blockReader) readRecord() (kind byte, version uint64, cmd []byte, err error) { //nolint:revive // a record has three fields
-	p, err := b.take(1)
-	if err != nil {
-		return 0, 0, nil, err
+	if b.err != nil {
+		return b.err
 	}
-	kind = p[0]
-	if version, err = b.uvarint(math.MaxUint64); err != nil {
-		return 0, 0, nil, err
-	}
-	n, err := b.uvarint(maxRecord)
-	if err != nil {
-		return 0, 0, nil, err
-	}
-	cmd, err = b.take(int(n))
-	return kind, version, cmd, err
+	return keys.end()
 }
 
 // parseCommand splits a command written by keyWriter into arguments that alias cmd.
@@ -523,10 +438,7 @@ func parseSelect(args [][]byte, databases int) (int, error) {
 
 // readTrailer verifies the key counts and returns the digest. No data may follow the trailer.
 func (b *blockReader) readTrailer(counts []uint64) (uint64, error) {
-	d, err := b.single(blockTrailer)
-	if err != nil {
-		return 0, err
-	}
+	d := b.single(blockTrailer)
 	if n := d.Count(); n != len(counts) {
 		d.Fail()
 	}
@@ -536,7 +448,7 @@ func (b *blockReader) readTrailer(counts []uint64) (uint64, error) {
 		}
 	}
 	digest := d.Fixed64()
-	if err := d.close(blockTrailer); err != nil {
+	if err := b.close(&d, blockTrailer); err != nil {
 		return 0, err
 	}
 	var one [1]byte

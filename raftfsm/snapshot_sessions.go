@@ -17,13 +17,16 @@ func writeTables(b *blockWriter, tables []session.Table) {
 
 // readTables lets visit decode the session tables, or skips them if visit is nil.
 func (b *blockReader) readTables(visit func(take func(n int) ([]byte, error)) error) error {
-	ok, err := b.more(blockTables)
-	for ; ok && visit == nil; ok, err = b.more(blockTables) {
+	for visit == nil && b.more(blockTables) {
 		b.rest = nil
 	}
-	if ok {
-		err = visit(b.take)
+	if !b.more(blockTables) {
+		return b.err
 	}
+	err := visit(func(n int) ([]byte, error) {
+		p := b.take(n)
+		return p, b.err
+	})
 	if errors.Is(err, session.ErrMalformed) {
 		return fmt.Errorf("%w: %w", ErrBadSnapshot, err)
 	}

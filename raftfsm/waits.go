@@ -135,53 +135,24 @@ func writeWaiters(b *blockWriter, list []*store.Waiter) {
 }
 
 func (b *blockReader) readWaiters(databases int, v *visitor) error {
-	for {
-		if ok, err := b.more(blockWaits); !ok || err != nil {
+	for b.more(blockWaits) {
+		head := decode(b.take(waitSize))
+		id := store.WaitID{Process: head.Fixed64(), Seq: head.Fixed64()}
+		since := b.uvarint(math.MaxUint64)
+		c := command.Call{DB: int(b.uvarint(uint64(databases) - 1)), User: b.readString(store.MaxSharedName)}
+		name := b.readString(store.MaxSharedName)
+		for n := b.uvarint(store.MaxWaiterBytes); n > 0 && b.err == nil; n-- {
+			c.Args = append(c.Args, []byte(b.readString(store.MaxWaiterBytes)))
+		}
+		if b.err != nil || v.waiter == nil {
+			continue
+		}
+		if c.Spec = v.lookup(name); c.Spec == nil || !c.MayBecomeWaiter() {
+			return fmt.Errorf("%w: waiter is not a valid blocking command", ErrBadSnapshot)
+		}
+		if err := v.waiter(id, &c, since); err != nil {
 			return err
 		}
-		if err := b.readWaiter(databases, v); err != nil {
-			return err
-		}
 	}
-}
-
-func (b *blockReader) readWaiter(databases int, v *visitor) error {
-	p, err := b.take(waitSize)
-	if err != nil {
-		return err
-	}
-	id := store.WaitID{Process: binary.LittleEndian.Uint64(p), Seq: binary.LittleEndian.Uint64(p[8:])}
-	since, err := b.uvarint(math.MaxUint64)
-	if err != nil {
-		return err
-	}
-	db, err := b.uvarint(uint64(databases) - 1)
-	if err != nil {
-		return err
-	}
-	c := command.Call{DB: int(db)}
-	if c.User, err = b.readString(store.MaxSharedName); err != nil {
-		return err
-	}
-	name, err := b.readString(store.MaxSharedName)
-	if err != nil {
-		return err
-	}
-	n, err := b.uvarint(store.MaxWaiterBytes)
-	for range n {
-		if err != nil {
-			return err
-		}
-		var arg string
-		arg, err = b.readString(store.MaxWaiterBytes)
-		c.Args = append(c.Args, []byte(arg))
-	}
-	if err != nil || v.waiter == nil {
-		return err
-	}
-	c.Spec = v.lookup(name)
-	if c.Spec == nil || !c.MayBecomeWaiter() {
-		return fmt.Errorf("%w: waiter is not a valid blocking command", ErrBadSnapshot)
-	}
-	return v.waiter(id, &c, since)
+	return b.err
 }
