@@ -155,10 +155,5 @@ func (c *commands) link() {
 }
 
 func categoryIndex(name string) int {
-	for i, known := range categoryNames {
-		if strings.EqualFold(name, known) {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(categoryNames[:], func(known string) bool { return strings.EqualFold(name, known) })
 }

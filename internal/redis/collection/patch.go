@@ -143,7 +143,7 @@ func (t *tree) patchBlock(s *subtree, p *blockPatch, e *element) {
 	if removed.expiry != 0 && removed.expiry == s.expiry {
 		s.expiry = t.earliest(s.block)
 	}
-	s.expiry = earlier(s.expiry, added.expiry)
+	s.expiry = Earlier(s.expiry, added.expiry)
 	if p.from == 0 {
 		elem, _ := first(s.block)
 		s.sortKey = t.sortKey(elem)

@@ -43,11 +43,11 @@ func (s *summary) add(next *summary) {
 	s.power *= next.power
 	s.n += next.n
 	s.bytes += next.bytes
-	s.expiry = earlier(s.expiry, next.expiry)
+	s.expiry = Earlier(s.expiry, next.expiry)
 }
 
-// earlier returns the earlier of two expire times, where 0 means none.
-func earlier(a, b int64) int64 {
+// Earlier returns the earlier of two expire times, where 0 means none.
+func Earlier(a, b int64) int64 {
 	if a == 0 || b != 0 && b < a {
 		return b
 	}
@@ -61,7 +61,7 @@ func (t *tree) summarize(block []byte, n int) summary {
 		elem, rest = first(rest)
 		s.hash += s.power * xxh3.HashSeed(elem, t.seed)
 		s.power *= base
-		s.expiry = earlier(s.expiry, t.kind.expireTime(elem))
+		s.expiry = Earlier(s.expiry, t.kind.expireTime(elem))
 	}
 	return s
 }
@@ -73,7 +73,7 @@ func (t *tree) earliest(block []byte) (expiry int64) {
 	for rest := block; len(rest) > 0; {
 		var elem []byte
 		elem, rest = first(rest)
-		expiry = earlier(expiry, t.kind.expireTime(elem))
+		expiry = Earlier(expiry, t.kind.expireTime(elem))
 	}
 	return expiry
 }

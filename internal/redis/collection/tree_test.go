@@ -144,7 +144,7 @@ func TestHashMatchesModel(t *testing.T) {
 			expiry := int64(0)
 			if step%50 == 0 {
 				for _, f := range model {
-					expiry = earlier(expiry, f.ExpireTime)
+					expiry = Earlier(expiry, f.ExpireTime)
 				}
 				if h.NextExpiry() != expiry {
 					t.Fatalf("NextExpiry %d, want %d", h.NextExpiry(), expiry)

@@ -1,5 +1,7 @@
 package lua
 
+import "slices"
+
 const (
 	maxRegisters = 250
 	maxLocals    = 200
@@ -99,12 +101,7 @@ func (b *builder) dropValues(list jumps) {
 
 // needsValue reports whether any jump in list follows a test that produces no value.
 func (b *builder) needsValue(list jumps) bool {
-	for _, jump := range list {
-		if b.jumpControl(jump).op() != opTestSet {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(list, func(jump int) bool { return b.jumpControl(jump).op() != opTestSet })
 }
 
 func (b *builder) loadNil(from, n int) {

@@ -257,7 +257,7 @@ func inSet(c byte, set string) bool {
 // inClass reports whether c is in the class with the given letter. An uppercase letter denotes the
 // complement of the class. A character that does not name a class matches only itself.
 func inClass(c, class byte) bool {
-	letter := isAlpha(c)
+	letter := isLetter(c)
 	digit := '0' <= c && c <= '9'
 	var in bool
 	switch class | 0x20 {
@@ -286,8 +286,6 @@ func inClass(c, class byte) bool {
 	}
 	return in == (class >= 'a')
 }
-
-func isAlpha(c byte) bool { return 'a' <= c|0x20 && c|0x20 <= 'z' }
 
 // startCapture opens a capture and matches the rest of the pattern.
 func (m *matcher) startCapture(s, p, length int) int {

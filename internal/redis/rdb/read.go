@@ -251,12 +251,8 @@ func (r *Reader) readString() []byte {
 		return r.in.take(n)
 	}
 	switch encoding {
-	case encodingInt8:
-		return formatInt(int64(int8(r.in.byte())))
-	case encodingInt16:
-		return formatInt(int64(int16(r.in.uint(2))))
-	case encodingInt32:
-		return formatInt(int64(int32(r.in.uint(4))))
+	case encodingInt8, encodingInt16, encodingInt32:
+		return r.in.int(1 << encoding)
 	case encodingLZF:
 		packed, size := r.in.length(), r.in.length()
 		return r.decompress(r.in.take(packed), size)

@@ -9,6 +9,8 @@ import (
 	"math"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
 )
 
 // ErrChecksum indicates that an RDB file does not match its checksum.
@@ -251,7 +253,7 @@ func reencodeHash(code byte, value []byte, budget int64) ([]byte, error) {
 		}
 		return in.err
 	}
-	if err := read(func(e *Element) { n, first = n+1, earlier(first, e.ExpireTime) }); err != nil {
+	if err := read(func(e *Element) { n, first = n+1, collection.Earlier(first, e.ExpireTime) }); err != nil {
 		return nil, err
 	}
 	w := NewWriter(Hash, n, 0, first)
@@ -262,18 +264,10 @@ func reencodeHash(code byte, value []byte, budget int64) ([]byte, error) {
 	return w.Payload(), nil
 }
 
-// earlier returns the earlier of two expire times, where 0 means none.
-func earlier(a, b int64) int64 {
-	if a == 0 || b != 0 && b < a {
-		return b
-	}
-	return a
-}
-
 func encodePayload(kind Kind, elements []Element) []byte {
 	first := int64(0)
 	for i := range elements {
-		first = earlier(first, elements[i].ExpireTime)
+		first = collection.Earlier(first, elements[i].ExpireTime)
 	}
 	w := NewWriter(kind, len(elements), 0, first)
 	for i := range elements {

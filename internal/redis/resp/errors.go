@@ -2,6 +2,7 @@ package resp
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -39,6 +40,14 @@ func (v Value) Counted() Value {
 
 // IsCounted reports whether v was marked by Counted.
 func (v Value) IsCounted() bool { return v.counted }
+
+// ErrOr returns the reply for err, or v if err is nil.
+func ErrOr(err error, v Value) Value {
+	if err != nil {
+		return Err(err)
+	}
+	return v
+}
 
 // Command errors. The texts match Redis exactly.
 const (
@@ -189,10 +198,7 @@ func Redact(name []byte) []byte {
 		return name
 	}
 	end := bytes.IndexByte(name[:min(len(name), redactSearchLen)], ':') + 1
-	if end == 0 {
-		end = redactKeepLen
-	}
-	return append(slices.Clip(name[:end]), '*')
+	return append(slices.Clip(name[:cmp.Or(end, redactKeepLen)]), '*')
 }
 
 // RedactOption redacts arg unless it looks like an option or subcommand name. The result may alias

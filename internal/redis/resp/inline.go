@@ -1,10 +1,21 @@
 package resp
 
+import (
+	"encoding/hex"
+	"strings"
+)
+
 // SplitLine splits a line into words by the rules for inline commands. It returns false if the
 // quotes are unbalanced.
-func SplitLine(line string) (words []string, ok bool) {
+func SplitLine(line string) (words []string, ok bool) { return splitWords(line, false) }
+
+// SplitDirective is like SplitLine for a line of a config file, in which a vertical tab or a form
+// feed also ends an unquoted word.
+func SplitDirective(line string) (words []string, ok bool) { return splitWords(line, true) }
+
+func splitWords(line string, anySpace bool) (words []string, ok bool) {
 	b := []byte(line)
-	ok = splitInline(b, func(at, size int) { words = append(words, string(b[at:at+size])) })
+	ok = splitInline(b, anySpace, func(at, size int) { words = append(words, string(b[at:at+size])) })
 	return words, ok
 }
 
@@ -15,7 +26,7 @@ func SplitLine(line string) (words []string, ok bool) {
 // Quoted arguments may contain spaces. In double quotes, \n, \r, \t, \b, \a and \xhh are escape
 // sequences, and a backslash before any other byte yields that byte. In single quotes, only \' is
 // special.
-func splitInline(line []byte, emit func(at, size int)) (ok bool) {
+func splitInline(line []byte, anySpace bool, emit func(at, size int)) (ok bool) {
 	for in := 0; ; {
 		for in < len(line) && isSpace(line[in]) {
 			in++
@@ -24,7 +35,7 @@ func splitInline(line []byte, emit func(at, size int)) (ok bool) {
 			return true
 		}
 		w := argDecoder{line: line, in: in, out: in}
-		if !w.read() {
+		if !w.read(anySpace) {
 			return false
 		}
 		emit(in, w.out-in)
@@ -40,13 +51,17 @@ type argDecoder struct {
 }
 
 // read decodes the rest of the argument. An opening quote may appear anywhere in an argument, but
-// the closing quote must be its last character.
-func (w *argDecoder) read() (ok bool) {
+// the closing quote must be its last character. With anySpace, \v and \f also end the argument.
+func (w *argDecoder) read(anySpace bool) (ok bool) {
 	for w.in < len(w.line) {
 		c := w.line[w.in]
 		switch c {
 		case ' ', '\n', '\r', '\t':
 			return true
+		case '\v', '\f':
+			if anySpace {
+				return true
+			}
 		case '"', '\'':
 			w.in++
 			return w.quoted(c) && (w.in == len(w.line) || isSpace(w.line[w.in]))
@@ -88,34 +103,16 @@ func (w *argDecoder) put(c byte, n int) {
 // unescape decodes the escape sequence at the start of b and returns its value and length. b must
 // hold a backslash and at least one more byte.
 func unescape(b []byte) (c byte, n int) {
-	switch b[1] {
-	case 'n':
-		return '\n', 2
-	case 'r':
-		return '\r', 2
-	case 't':
-		return '\t', 2
-	case 'b':
-		return '\b', 2
-	case 'a':
-		return '\a', 2
-	case 'x':
-		if len(b) >= 4 && isHex(b[2]) && isHex(b[3]) {
-			return hexValue(b[2])<<4 | hexValue(b[3]), 4
+	if i := strings.IndexByte("nrtba", b[1]); i >= 0 {
+		return "\n\r\t\b\a"[i], 2
+	}
+	if b[1] == 'x' && len(b) >= 4 {
+		var code [1]byte
+		if _, err := hex.Decode(code[:], b[2:4]); err == nil {
+			return code[0], 4
 		}
 	}
 	return b[1], 2
 }
 
 func isSpace(c byte) bool { return c == ' ' || ('\t' <= c && c <= '\r') }
-
-func isHex(c byte) bool {
-	return ('0' <= c && c <= '9') || ('a' <= c|0x20 && c|0x20 <= 'f')
-}
-
-func hexValue(c byte) byte {
-	if c <= '9' {
-		return c - '0'
-	}
-	return c | 0x20 - 'a' + 10
-}

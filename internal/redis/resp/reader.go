@@ -305,7 +305,7 @@ func (r *Reader) inline() (whole bool, err error) {
 		return false, err
 	}
 	line := bytes.TrimSuffix(r.buf[r.next:lf], []byte{'\r'})
-	ok := splitInline(line, func(at, size int) {
+	ok := splitInline(line, false, func(at, size int) {
 		r.spans = append(r.spans, span{at: uint32(at), size: uint32(size)})
 	})
 	if !ok {

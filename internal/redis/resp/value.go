@@ -182,6 +182,15 @@ func BulkStrings(strs []string) []Value {
 // Array returns an array reply. It takes ownership of values.
 func Array(values ...Value) Value { return aggregate(KindArray, values) }
 
+// ArrayOf returns an array with the reply for each item.
+func ArrayOf[T any](items []T, reply func(item T) Value) Value {
+	list := make([]Value, len(items))
+	for i := range items {
+		list[i] = reply(items[i])
+	}
+	return Array(list...)
+}
+
 // Map returns a map reply of alternating keys and values, in order. It takes ownership of pairs.
 func Map(pairs ...Value) Value { return aggregate(KindMap, pairs) }
 
@@ -284,13 +293,9 @@ func (v Value) Append(dst []byte, proto int) []byte {
 	case KindNone:
 		return dst
 	case KindSimple:
-		dst = append(dst, '+')
-		dst = append(dst, v.str...)
-		return append(dst, '\r', '\n')
+		return v.appendLine(append(dst, '+'))
 	case KindError:
-		dst = append(dst, '-')
-		dst = append(dst, v.str...)
-		return append(dst, '\r', '\n')
+		return v.appendLine(append(dst, '-'))
 	case KindInt:
 		return redcon.AppendInt(dst, v.num)
 	case KindBulk:
@@ -338,21 +343,16 @@ func (v Value) append3(dst []byte) []byte {
 		dst = AppendDouble(dst, math.Float64frombits(uint64(v.num)))
 		return append(dst, '\r', '\n')
 	case KindDecimal:
-		dst = append(append(dst, ','), v.str...)
-		return append(dst, '\r', '\n')
+		return v.appendLine(append(dst, ','))
 	case KindBigNumber:
-		dst = append(append(dst, '('), v.str...)
-		return append(dst, '\r', '\n')
+		return v.appendLine(append(dst, '('))
 	case KindFormatted:
 		dst = strconv.AppendInt(append(dst, '='), int64(len(v.str)), 10)
-		dst = append(append(dst, '\r', '\n'), v.str...)
-		return append(dst, '\r', '\n')
+		return v.appendLine(append(dst, '\r', '\n'))
 	case KindVerbatim:
 		dst = append(dst, '=')
 		dst = strconv.AppendInt(dst, int64(len(v.str)+formatBytes), 10)
-		dst = append(dst, "\r\ntxt:"...)
-		dst = append(dst, v.str...)
-		return append(dst, '\r', '\n')
+		return v.appendLine(append(dst, "\r\ntxt:"...))
 	default:
 		return v.appendElems(v.AppendHeader(dst, 3), 3)
 	}
@@ -418,3 +418,6 @@ func (v Value) appendLazy(dst []byte, proto int) []byte {
 	}
 	return dst
 }
+
+// appendLine appends v's text and a line break.
+func (v Value) appendLine(dst []byte) []byte { return append(append(dst, v.str...), '\r', '\n') }

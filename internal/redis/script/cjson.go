@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/redis/lua"
@@ -177,11 +178,7 @@ func (e *jsonEncoder) value(v lua.Value, depth int) {
 	case lua.KindNumber:
 		e.number(v)
 	case lua.KindBoolean:
-		if v.Truthy() {
-			e.Add("true")
-		} else {
-			e.Add("false")
-		}
+		e.Add(strconv.FormatBool(v.Truthy()))
 	case lua.KindTable:
 		e.table(v, depth+1)
 	default:
@@ -279,9 +276,7 @@ func (e *jsonEncoder) arrayLength(v lua.Value) int {
 			return 0
 		}
 		elements++
-		if n > last {
-			last = n
-		}
+		last = max(last, n)
 		if last > math.MaxInt32 {
 			last = math.MinInt32 // matches C's conversion to int
 		}

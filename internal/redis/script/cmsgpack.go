@@ -287,14 +287,10 @@ func (u *msgpackReader) typedValue(code byte) lua.Value {
 		return lua.Number(math.Float64frombits(u.readUint(8)))
 	case 0xcc, 0xcd, 0xce, 0xcf:
 		return lua.Number(float64(int64(u.readUint(1 << (code - 0xcc)))))
-	case 0xd0:
-		return lua.Number(float64(int8(u.readUint(1))))
-	case 0xd1:
-		return lua.Number(float64(int16(u.readUint(2))))
-	case 0xd2:
-		return lua.Number(float64(int32(u.readUint(4))))
-	case 0xd3:
-		return lua.Number(float64(int64(u.readUint(8))))
+	case 0xd0, 0xd1, 0xd2, 0xd3:
+		size := 1 << (code - 0xd0)
+		unused := 64 - 8*size // shifting these bits out and back in extends the sign
+		return lua.Number(float64(int64(u.readUint(size)<<unused) >> unused))
 	case 0xd9, 0xda, 0xdb:
 		return u.string(int(u.readUint(1 << (code - 0xd9))))
 	case 0xdc, 0xdd:

@@ -89,13 +89,8 @@ func parseLibraryHeader(code string) (name, body string, err error) {
 }
 
 func isValidName(text string) bool {
-	for _, c := range []byte(text) {
-		letter := c|0x20 >= 'a' && c|0x20 <= 'z'
-		if !letter && c != '_' && (c < '0' || c > '9') {
-			return false
-		}
-	}
-	return text != ""
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
+	return text != "" && strings.Trim(text, allowed) == ""
 }
 
 // Limits on a library's top-level code, which registers the library's functions. The limits are not

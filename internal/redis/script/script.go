@@ -2,6 +2,7 @@ package script
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/redis/lua"
@@ -36,10 +37,8 @@ func (f Flags) Names() (names []string) {
 }
 
 func parseFlag(name string) Flags {
-	for i := range flagNames {
-		if flagNames[i] == name {
-			return 1 << i
-		}
+	if i := slices.Index(flagNames[:], name); i >= 0 {
+		return 1 << i
 	}
 	return 0
 }

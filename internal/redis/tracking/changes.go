@@ -67,7 +67,7 @@ func (t *Table) invalidateLocked(key string, origin int64, over *overflows) {
 	}
 	keep := false
 	m := newMessage([]string{key})
-	r.each(func(id int64) bool {
+	r.each(func(id int64) {
 		c := t.mu.clients[id]
 		switch {
 		case c == nil || c.options.Broadcast:
@@ -76,7 +76,6 @@ func (t *Table) invalidateLocked(key string, origin int64, over *overflows) {
 		default:
 			t.sendLocked(c, m, over)
 		}
-		return true
 	})
 	t.mu.items -= r.len()
 	t.mu.bytes -= keyOverhead + int64(len(key)) + itemOverhead*int64(r.len())

@@ -304,15 +304,11 @@ func (r *readers) has(id int64) bool {
 
 func (r *readers) len() int { return len(r.few) + len(r.many) }
 
-func (r *readers) each(fn func(id int64) bool) {
+func (r *readers) each(fn func(id int64)) {
 	for _, id := range r.few {
-		if !fn(id) {
-			return
-		}
+		fn(id)
 	}
 	for id := range r.many {
-		if !fn(id) {
-			return
-		}
+		fn(id)
 	}
 }
