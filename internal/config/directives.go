@@ -195,7 +195,7 @@ var clientDirectives = []Directive{
 		Long: "Specify four values per client class: the class (`normal`, `pubsub`, or `replica`/`slave`), a hard limit, a soft limit, and the number of seconds for which the soft limit may be exceeded. " +
 			"If a single reply exceeds the hard limit, the client is disconnected without receiving it. Classes that are not listed keep their limits. " +
 			"The replica class has no effect, because nodes replicate over the Raft port.",
-		kind: outputLimits{},
+		kind: listKind{"class hard soft seconds …", getOutputLimits, setOutputLimits},
 	},
 	{
 		Name: "tracking-table-max-keys", Group: groupClients, Default: "1000000", Mutable: true,
@@ -264,7 +264,7 @@ var sentinelDirectives = []Directive{
 		Name: "master-name", Group: groupSentinel, Default: "mymaster", Common: true,
 		Short: "Master names that Sentinel clients can query.",
 		Long:  "Separate multiple names with commas or spaces. All of them refer to this cluster.",
-		kind:  nameList{},
+		kind:  listKind{"name,…", func(c *Config) string { return strings.Join(c.MasterNames, ",") }, setMasterNames},
 	},
 }
 
@@ -284,7 +284,7 @@ var clusterDirectives = []Directive{
 		Short: "All nodes of the cluster, including this one.",
 		Long: "Use the same list of Raft addresses on every node: `n1=10.0.0.1:16379,n2=10.0.0.2:16379,n3=10.0.0.3:16379`. Put IPv6 addresses in brackets. " +
 			"Without `peers` or `join`, the node forms a single-node cluster.",
-		kind: peerList{},
+		kind: listKind{"id=host:port,…", getPeers, setPeers},
 	},
 	{
 		Name: "join", Group: groupCluster,
@@ -292,7 +292,7 @@ var clusterDirectives = []Directive{
 		Long: "Use it instead of `peers` on a node with an empty data directory: `10.0.0.1:16379,10.0.0.2:16379`. One reachable address is enough. " +
 			"The node becomes a voter once it has caught up. `raft-announce` must also be set, unless `bind` lists a specific address. " +
 			"The directive is not needed after the first start, but it is harmless.",
-		kind: joinList{},
+		kind: listKind{"host:port,…", func(c *Config) string { return strings.Join(c.Join, ",") }, setJoin},
 	},
 	{
 		Name: "raft-port", Group: groupCluster, Default: "16379",

@@ -35,10 +35,6 @@ func (l *OutputLimits) class(name string) *OutputLimit {
 	return nil
 }
 
-// outputLimits parses client-output-buffer-limit. Each value changes only the classes that it
-// names, so each class can be configured on a separate line.
-type outputLimits struct{}
-
 // Redis's errors for client-output-buffer-limit.
 var (
 	errLimitCount = errors.New("Wrong number of arguments in buffer limit configuration.")                   //nolint:staticcheck // Redis's wording
@@ -46,10 +42,7 @@ var (
 	errLimitValue = errors.New("Error in hard, soft or soft_seconds setting in buffer limit configuration.") //nolint:staticcheck // Redis's wording
 )
 
-func (outputLimits) name() string { return "class hard soft seconds …" }
-func (outputLimits) multi() bool  { return true }
-
-func (outputLimits) get(c *Config) string {
+func getOutputLimits(c *Config) string {
 	l := c.ClientOutputBufferLimit
 	return "normal " + l.Normal.text() + " slave " + l.Replica.text() + " pubsub " + l.PubSub.text()
 }
@@ -58,7 +51,9 @@ func (l OutputLimit) text() string {
 	return fmt.Sprintf("%d %d %d", l.Hard, l.Soft, int64(l.SoftFor/time.Second))
 }
 
-func (outputLimits) set(c *Config, args []string) error {
+// setOutputLimits parses client-output-buffer-limit. Each value changes only the classes that it
+// names, so each class can be configured on a separate line.
+func setOutputLimits(c *Config, args []string) error {
 	const group = 4 // class, hard, soft, seconds
 	if len(args)%group != 0 {
 		return errLimitCount
@@ -89,30 +84,30 @@ func splitList(args []string) []string {
 	return strings.FieldsFunc(strings.Join(args, ","), func(r rune) bool { return r == ',' })
 }
 
+// joinEach joins the formatted items with sep.
+func joinEach[T any](items []T, sep string, format func(item T) string) string {
+	list := make([]string, len(items))
+	for i, item := range items {
+		list[i] = format(item)
+	}
+	return strings.Join(list, sep)
+}
+
 // Peer is one entry of the "peers" directive.
 type Peer struct {
 	ID   string
 	Addr string // host:port of the Raft port
 }
 
-// peerList parses the "peers" directive: a comma- or space-separated list of id=host:port.
-type peerList struct{}
-
 // maxPeers limits the cluster size, because more voters make every write slower.
 const maxPeers = 9
 
-func (peerList) name() string { return "id=host:port,…" }
-func (peerList) multi() bool  { return true }
-
-func (peerList) get(c *Config) string {
-	list := make([]string, len(c.Peers))
-	for i, p := range c.Peers {
-		list[i] = p.ID + "=" + p.Addr
-	}
-	return strings.Join(list, ",")
+func getPeers(c *Config) string {
+	return joinEach(c.Peers, ",", func(p Peer) string { return p.ID + "=" + p.Addr })
 }
 
-func (peerList) set(c *Config, args []string) error {
+// setPeers parses the "peers" directive: a comma- or space-separated list of id=host:port.
+func setPeers(c *Config, args []string) error {
 	var peers []Peer
 	for _, item := range splitList(args) {
 		p, err := parsePeer(item)
@@ -145,18 +140,12 @@ func parsePeer(item string) (Peer, error) {
 	return Peer{ID: id, Addr: addr}, nil
 }
 
-// nameList parses the master-name directive: a comma- or space-separated list of names.
-type nameList struct{}
-
 // maxNames limits the number of master names, because replies and events are repeated for each
 // name.
 const maxNames = 16
 
-func (nameList) name() string         { return "name,…" }
-func (nameList) multi() bool          { return true }
-func (nameList) get(c *Config) string { return strings.Join(c.MasterNames, ",") }
-
-func (nameList) set(c *Config, args []string) error {
+// setMasterNames parses the master-name directive: a comma- or space-separated list of names.
+func setMasterNames(c *Config, args []string) error {
 	var names []string
 	for _, name := range splitList(args) {
 		if err := checkMasterName(name); err != nil {
@@ -176,24 +165,14 @@ func (nameList) set(c *Config, args []string) error {
 
 func checkMasterName(name string) error {
 	const maxLen = 128
-	ok := len(name) <= maxLen
-	for _, r := range name {
-		ok = ok && r > ' ' && r <= '~'
-	}
-	if !ok {
+	if len(name) > maxLen || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return fmt.Errorf("a name must be at most %d printable characters, without spaces", maxLen)
 	}
 	return nil
 }
 
-// joinList parses the "join" directive: a comma- or space-separated list of host:port.
-type joinList struct{}
-
-func (joinList) name() string         { return "host:port,…" }
-func (joinList) multi() bool          { return true }
-func (joinList) get(c *Config) string { return strings.Join(c.Join, ",") }
-
-func (joinList) set(c *Config, args []string) error {
+// setJoin parses the "join" directive: a comma- or space-separated list of host:port.
+func setJoin(c *Config, args []string) error {
 	var list []string
 	for _, addr := range splitList(args) {
 		if err := checkAddr(addr); err != nil {
@@ -208,13 +187,11 @@ func (joinList) set(c *Config, args []string) error {
 	return nil
 }
 
+const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+
 func checkID(id string) error {
 	const maxLen = 64
-	ok := id != "" && len(id) <= maxLen
-	for _, r := range id {
-		ok = ok && (r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("_.-", r))
-	}
-	if !ok {
+	if id == "" || len(id) > maxLen || strings.Trim(id, letters+"0123456789_.-") != "" {
 		return fmt.Errorf("a node ID must be 1 to %d letters, digits, '_', '.' or '-'", maxLen)
 	}
 	return nil

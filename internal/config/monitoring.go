@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
@@ -76,7 +75,7 @@ var monitoringDirectives = []Directive{
 	{
 		Name: "latency-tracking-info-percentiles", Group: groupMonitoring, Default: "50 99 99.9", Mutable: true,
 		Short: "Percentiles reported by INFO latencystats.",
-		kind:  percentiles{},
+		kind:  listKind{"numbers, 0 to 100", getPercentiles, setPercentiles},
 	},
 }
 
@@ -98,21 +97,12 @@ func timeUnitKind(field func(c *Config) *time.Duration, unit time.Duration, lo i
 	}
 }
 
-// percentiles parses latency-tracking-info-percentiles: numbers from 0 to 100.
-type percentiles struct{}
-
-func (percentiles) name() string { return "numbers, 0 to 100" }
-func (percentiles) multi() bool  { return true }
-
-func (percentiles) get(c *Config) string {
-	args := make([]string, len(c.Monitoring.Percentiles))
-	for i, p := range c.Monitoring.Percentiles {
-		args[i] = strconv.FormatFloat(p, 'g', -1, 64)
-	}
-	return strings.Join(args, " ")
+func getPercentiles(c *Config) string {
+	return joinEach(c.Monitoring.Percentiles, " ", func(p float64) string { return strconv.FormatFloat(p, 'g', -1, 64) })
 }
 
-func (percentiles) set(c *Config, args []string) error {
+// setPercentiles parses latency-tracking-info-percentiles: numbers from 0 to 100.
+func setPercentiles(c *Config, args []string) error {
 	var list []float64
 	for _, arg := range args {
 		if arg == "" && len(args) == 1 {

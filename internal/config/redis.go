@@ -33,7 +33,7 @@ var redisDirectives = []Directive{
 		Short: "Rename or disable a command on the data port.",
 		Long: "Can be repeated. An empty name (`\"\"`) disables the command. " +
 			"Unlike in Redis, scripts can still call the command by its original name; to block it in scripts too, use an ACL rule such as `-flushall`.",
-		kind: renames{},
+		kind: listKind{"command name", func(*Config) string { return "" }, setRenames},
 	},
 	{
 		Name: "replicaof", Aliases: []string{"slaveof"}, Group: groupRedis,
@@ -41,18 +41,12 @@ var redisDirectives = []Directive{
 		Long: "Used only at first start; after that, the data directory determines the cluster. " +
 			"The node waits for a Holdfast node to appear at that address. The address might still belong to a Redis server, so the node sends no commands that would modify that server. " +
 			"If the address is the node's own, the node waits for REPLICAOF; see [the migration guide](../guides/migrate.md#kubernetes-operators).",
-		kind: hostPort{},
+		kind: listKind{"host port", func(c *Config) string { return c.ReplicaOf }, setReplicaOf},
 	},
 }
 
-// hostPort parses the replicaof directive: a host and a port, or "no one".
-type hostPort struct{}
-
-func (hostPort) name() string         { return "host port" }
-func (hostPort) multi() bool          { return true }
-func (hostPort) get(c *Config) string { return c.ReplicaOf }
-
-func (hostPort) set(c *Config, args []string) error {
+// setReplicaOf parses the replicaof directive: a host and a port, or "no one".
+func setReplicaOf(c *Config, args []string) error {
 	switch {
 	case len(args) == 0, len(args) == 1 && args[0] == "", len(args) == 2 && args[0] == "no" && args[1] == "one":
 		c.ReplicaOf = ""
@@ -69,14 +63,8 @@ type Rename struct {
 	From, To string // lowercase; To is "" if the command is disabled
 }
 
-// renames parses the rename-command directive. Each line appends to the list.
-type renames struct{}
-
-func (renames) name() string       { return "command name" }
-func (renames) multi() bool        { return true }
-func (renames) get(*Config) string { return "" }
-
-func (renames) set(c *Config, args []string) error {
+// setRenames parses the rename-command directive. Each line appends to the list.
+func setRenames(c *Config, args []string) error {
 	if len(args) == 0 || len(args) == 1 && args[0] == "" {
 		return nil
 	}

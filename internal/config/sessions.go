@@ -18,17 +18,11 @@ var sessionDirectives = []Directive{{
 	Long: "Can be repeated. At startup, a node adds the policies that have never existed in the cluster. " +
 		"After that, the cluster takes precedence: change or delete a policy with SESSION POLICY, and " +
 		"update the config file with CONFIG REWRITE. Flags and included files must be updated by hand.",
-	kind: policies{},
+	kind: listKind{"name [DB n] option value …", func(*Config) string { return "" }, setPolicies}, // several lines do not fit in one value
 }}
 
-// policies parses session-policy lines. The last line for a name wins.
-type policies struct{}
-
-func (policies) name() string       { return "name [DB n] option value …" }
-func (policies) multi() bool        { return true }
-func (policies) get(*Config) string { return "" } // several lines do not fit in one value
-
-func (policies) set(c *Config, args []string) error {
+// setPolicies parses session-policy lines. The last line for a name wins.
+func setPolicies(c *Config, args []string) error {
 	if len(args) == 0 || len(args) == 1 && args[0] == "" {
 		return nil
 	}

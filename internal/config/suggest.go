@@ -31,11 +31,7 @@ var unknownReasons = map[string]string{
 
 func looksLikeName(name string) bool {
 	const maxLen = 40
-	ok := name != "" && len(name) <= maxLen
-	for _, r := range name {
-		ok = ok && (r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r == '-' || r == '_')
-	}
-	return ok
+	return name != "" && len(name) <= maxLen && strings.Trim(name, letters+"-_") == ""
 }
 
 // nearest returns the directive most similar to name, or "" if none is close.

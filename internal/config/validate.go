@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // Validate checks that the values are valid and consistent with each other. The error lists every
@@ -56,11 +55,7 @@ func (c *Config) validateCluster() error {
 
 // PeerIDs returns the IDs in the peers directive as a comma-separated list, for use in messages.
 func (c *Config) PeerIDs() string {
-	ids := make([]string, len(c.Peers))
-	for i, p := range c.Peers {
-		ids[i] = p.ID
-	}
-	return strings.Join(ids, ", ")
+	return joinEach(c.Peers, ", ", func(p Peer) string { return p.ID })
 }
 
 // validatePorts rejects duplicate ports, because all listeners share the same addresses.

@@ -57,6 +57,18 @@ func (s scalar[T]) set(c *Config, args []string) error {
 	return nil
 }
 
+// listKind is a kind for directives that take several arguments.
+type listKind struct {
+	label  string
+	format func(c *Config) string
+	parse  func(c *Config, args []string) error
+}
+
+func (l listKind) name() string                       { return l.label }
+func (l listKind) get(c *Config) string               { return l.format(c) }
+func (l listKind) set(c *Config, args []string) error { return l.parse(c, args) }
+func (l listKind) multi() bool                        { return true }
+
 // intKind accepts an integer in [lo, hi].
 func intKind(field func(c *Config) *int, lo, hi int) kind {
 	return scalar[int]{
