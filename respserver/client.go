@@ -73,9 +73,6 @@ func now() time.Duration { return clock.Mono() }
 // ID returns the client ID, which is unique for the server's lifetime.
 func (c *client) ID() int64 { return c.id }
 
-// Proto returns the protocol version, 2 or 3.
-func (c *client) Proto() int { return c.replies.proto }
-
 func (c *client) DB() int { return c.sess.db }
 
 func (c *client) User() string { return c.sess.identity.name }

@@ -102,10 +102,7 @@ func auth(c *client, args [][]byte) resp.Value {
 	} else if u := c.srv.users().Find(acl.DefaultName); u != nil && u.NoPass() {
 		return resp.Err(resp.ErrNoPassword)
 	}
-	if err := c.authenticate(user, password); err != nil {
-		return resp.Err(err)
-	}
-	return resp.OK
+	return resp.ErrOr(c.authenticate(user, password), resp.OK)
 }
 
 type helloArgs struct {

@@ -49,10 +49,7 @@ func waitCommand(c *client, args [][]byte) resp.Value {
 		return resp.Err(err)
 	}
 	n, err := waitFor(c, want, args[2], resp.ErrWaitReplica)
-	if err != nil {
-		return resp.Err(err)
-	}
-	return resp.Int(n)
+	return resp.ErrOr(err, resp.Int(n))
 }
 
 // waitInScript implements WAIT in a script, where it does not block. It reports no replicas,
@@ -83,10 +80,7 @@ func waitAOF(c *client, args [][]byte) resp.Value {
 		return resp.Err(resp.ErrNotPositive)
 	}
 	n, err := waitFor(c, want, args[3], resp.ErrWaitAOFReplica)
-	if err != nil {
-		return resp.Err(err)
-	}
-	return resp.Array(resp.One, resp.Int(n))
+	return resp.ErrOr(err, resp.Array(resp.One, resp.Int(n)))
 }
 
 // writtenIndex returns a log index that covers all of a client's completed writes.

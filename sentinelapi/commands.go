@@ -102,10 +102,7 @@ func (a api) failover() *command.Spec {
 		case m.RoleFor < settledAfter && !trusted(c):
 			return resp.Err(resp.ErrInProgress)
 		}
-		if err := a.src.Failover(); err != nil {
-			return resp.Err(err)
-		}
-		return resp.OK
+		return resp.ErrOr(a.src.Failover(), resp.OK)
 	})
 }
 
@@ -153,12 +150,10 @@ func master(_ command.Conn, v *View) resp.Value { return v.describeMaster() }
 
 func (a api) masters(c command.Conn, _ [][]byte) resp.Value {
 	v := a.view(c)
-	items := make([]resp.Value, len(v.Names))
-	for i, name := range v.Names {
+	return resp.ArrayOf(v.Names, func(name string) resp.Value {
 		shown := v.For(name)
-		items[i] = shown.describeMaster()
-	}
-	return resp.Array(items...)
+		return shown.describeMaster()
+	})
 }
 
 func replicas(_ command.Conn, v *View) resp.Value { return list(v.replicas(), v.describeReplica) }
@@ -166,11 +161,7 @@ func replicas(_ command.Conn, v *View) resp.Value { return list(v.replicas(), v.
 func sentinels(_ command.Conn, v *View) resp.Value { return list(v.others(), v.describeSentinel) }
 
 func list(nodes []Node, describe func(n *Node) resp.Value) resp.Value {
-	items := make([]resp.Value, len(nodes))
-	for i := range nodes {
-		items[i] = describe(&nodes[i])
-	}
-	return resp.Array(items...)
+	return resp.ArrayOf(nodes, func(n Node) resp.Value { return describe(&n) })
 }
 
 func ckquorum(_ command.Conn, v *View) resp.Value {
@@ -189,12 +180,7 @@ func (a api) myID(c command.Conn, _ [][]byte) resp.Value {
 }
 
 func (a api) role(c command.Conn, _ [][]byte) resp.Value {
-	v := a.view(c)
-	names := make([]resp.Value, len(v.Names))
-	for i, name := range v.Names {
-		names[i] = resp.BulkString(name)
-	}
-	return resp.Array(resp.BulkString("sentinel"), resp.Array(names...))
+	return resp.Array(resp.BulkString("sentinel"), resp.ArrayOf(a.view(c).Names, resp.BulkString))
 }
 
 func pendingScripts(command.Conn, [][]byte) resp.Value { return resp.Array() }

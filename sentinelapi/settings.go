@@ -88,10 +88,7 @@ func (a api) configSet(c command.Conn, args [][]byte) resp.Value {
 	if !trusted(c) {
 		return resp.Err(resp.ErrUntrusted)
 	}
-	if err := a.settings.SetParams(params); err != nil {
-		return resp.Err(err)
-	}
-	return resp.OK
+	return resp.ErrOr(a.settings.SetParams(params), resp.OK)
 }
 
 func parseParams(args [][]byte) (list []Param, err error) {

@@ -95,10 +95,7 @@ func (w *writer) write(ctx context.Context, records []rdb.Record, maxBytes int64
 			if ctx.Err() != nil || !isRetryable(err) || (clock.System{}).Boot() > end {
 				return cmp.Or(ctx.Err(), err)
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(retryInterval):
-			}
+			clock.Sleep(ctx, retryInterval)
 			if err = w.connect(ctx); err == nil {
 				break
 			}
@@ -132,11 +129,7 @@ func (w *writer) attempt(ctx context.Context, records []rdb.Record, maxBytes int
 }
 
 func appendCommand(dst []byte, args [][]byte) []byte {
-	elems := make([]resp.Value, len(args))
-	for i, arg := range args {
-		elems[i] = resp.Bulk(arg)
-	}
-	return resp.Array(elems...).Append(dst, 2)
+	return resp.ArrayOf(args, resp.Bulk).Append(dst, 2)
 }
 
 // flush sends the pending commands and returns the first error reply, if any. After an error, the

@@ -39,7 +39,7 @@ func bitSpecs() []*Spec {
 			Name: "bitpos", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.7", Complexity: "O(N) in the number of bytes examined",
 			Summary: "Returns the offset of the first set (1) or clear (0) bit in a string, optionally within a range.",
 			Syntax:  "key bit [start [end [BYTE | BIT]]]",
-			Do:      Reads(parseBitPos, bitPos),
+			Do:      readsKey(store.TypeString, parseBitPos, bitPos),
 		},
 		{
 			Name: "bitop", Arity: -4, Flags: FlagDenyOOM, Since: "2.6.0", Complexity: "O(N) in the lengths of the strings",
@@ -221,10 +221,9 @@ func parseBitPos(args [][]byte) (bitsOp, error) {
 
 // bitPos replies with -1 if the bit is not found. If the "end" argument is omitted, the string is
 // treated as if it were padded with zeros.
-func bitPos(r *store.Reader, op bitsOp) resp.Value {
-	e, err := findString(r, op.key)
-	if err != nil || e == nil {
-		return errOr(err, resp.Int(-int64(op.bit)))
+func bitPos(r *store.Reader, e *store.Entry, op bitsOp) resp.Value {
+	if e == nil {
+		return resp.Int(-int64(op.bit))
 	}
 	b := e.Value().Bytes()
 	from, to := op.bits(b)

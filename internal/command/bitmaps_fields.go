@@ -244,11 +244,7 @@ func readFields(r *store.Reader, b []byte, fields []bitNumber) resp.Value {
 	if r.Spend(bitFieldWork * int64(len(fields))); r.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
-	replies := make([]resp.Value, len(fields))
-	for i := range fields {
-		replies[i] = resp.Int(fields[i].read(b))
-	}
-	return resp.Array(replies...)
+	return resp.ArrayOf(fields, func(f bitNumber) resp.Value { return resp.Int(f.read(b)) })
 }
 
 func parseBitFieldRO(args [][]byte) (bitFieldOp, error) {

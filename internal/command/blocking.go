@@ -113,7 +113,7 @@ func waitForSource(args [][]byte, op lmoveOp) Wait {
 func popWithKey(tx *store.Tx, op mpopOp) resp.Value {
 	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeList)
 	if err != nil || e == nil {
-		return errOr(err, resp.NullArray)
+		return resp.ErrOr(err, resp.NullArray)
 	}
 	return resp.Array(resp.Bulk(clone(key)), popItem(tx, e, key, op.from))
 }
@@ -121,7 +121,7 @@ func popWithKey(tx *store.Tx, op mpopOp) resp.Value {
 func popMemberWithKey(tx *store.Tx, op mpopOp) resp.Value {
 	key, popped, err := popMembers(tx, op)
 	if err != nil || key == nil {
-		return errOr(err, resp.NullArray)
+		return resp.ErrOr(err, resp.NullArray)
 	}
 	return resp.Array(append([]resp.Value{resp.Bulk(clone(key))}, popped.pairs(resp.KindArray).Elems()...)...)
 }

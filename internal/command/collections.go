@@ -165,14 +165,11 @@ func copyRange[T any](r *store.Reader, all iter.Seq[T], n int, bytes func(*T) *[
 	return slices.Values(list), true
 }
 
-func lengthOf(t store.Type) func(r *store.Reader, key []byte) resp.Value {
-	return func(r *store.Reader, key []byte) resp.Value {
-		e, err := find(r, key, t)
-		if err != nil || e == nil {
-			return errOr(err, resp.Zero)
-		}
-		return resp.Int(int64(e.Len()))
+func lengthOf(_ *store.Reader, e *store.Entry, _ none) resp.Value {
+	if e == nil {
+		return resp.Zero
 	}
+	return resp.Int(int64(e.Len()))
 }
 
 // storeCollection stores a modified collection at key and records the event. e is the key's
@@ -190,21 +187,11 @@ func storeCollection(tx *store.Tx, e *store.Entry, key []byte, t store.Type, b c
 	}
 }
 
-func classOf(t store.Type) store.Class {
-	switch t {
-	case store.TypeHash:
-		return store.ClassHash
-	case store.TypeList:
-		return store.ClassList
-	case store.TypeSet:
-		return store.ClassSet
-	case store.TypeSortedSet:
-		return store.ClassSortedSet
-	case store.TypeStream:
-		return store.ClassStream
-	case store.TypeString, store.TypeNone:
-	}
-	return store.ClassString
+func classOf(t store.Type) store.Class { return eventClasses[t] }
+
+var eventClasses = [...]store.Class{
+	store.TypeNone: store.ClassString, store.TypeString: store.ClassString, store.TypeHash: store.ClassHash, store.TypeList: store.ClassList,
+	store.TypeSet: store.ClassSet, store.TypeSortedSet: store.ClassSortedSet, store.TypeStream: store.ClassStream,
 }
 
 // storeResult overwrites key with a new collection, records the event, and replies with the number

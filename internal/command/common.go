@@ -71,6 +71,45 @@ func findFirst(r *store.Reader, keys [][]byte, t store.Type) (key []byte, e *sto
 	return nil, nil, nil
 }
 
+// readsKey is like Reads for a command whose first argument is a key of type t. The run function
+// receives the key's entry, or nil if the key does not exist.
+func readsKey[T any](t store.Type, parse func(args [][]byte) (T, error), run func(r *store.Reader, e *store.Entry, op T) resp.Value) Handler {
+	return Handler{
+		Route: RouteRead,
+		Check: checkOf(parse),
+		Read: func(r *store.Reader, args [][]byte) resp.Value {
+			op, err := parse(args)
+			if err != nil {
+				return resp.Err(err)
+			}
+			e, err := find(r, args[1], t)
+			if err != nil {
+				return resp.Err(err)
+			}
+			return run(r, e, op)
+		},
+	}
+}
+
+// writesKey is the counterpart of readsKey for Writes.
+func writesKey[T any](t store.Type, parse func(args [][]byte) (T, error), apply func(tx *store.Tx, e *store.Entry, op T) resp.Value) Handler {
+	return Handler{
+		Route: RouteWrite,
+		Check: checkOf(parse),
+		Apply: func(tx *store.Tx, args [][]byte) resp.Value {
+			op, err := parse(args)
+			if err != nil {
+				return resp.Err(err)
+			}
+			e, err := find(&tx.Reader, args[1], t)
+			if err != nil {
+				return resp.Err(err)
+			}
+			return apply(tx, e, op)
+		},
+	}
+}
+
 func findString(r *store.Reader, key []byte) (*store.Entry, error) {
 	return find(r, key, store.TypeString)
 }
@@ -123,13 +162,6 @@ func remove(tx *store.Tx, key []byte) bool {
 	}
 	tx.Notify(store.ClassGeneric, "del", key)
 	return true
-}
-
-func errOr(err error, v resp.Value) resp.Value {
-	if err != nil {
-		return resp.Err(err)
-	}
-	return v
 }
 
 // is reports whether arg equals the keyword, ignoring case. The keyword must be lower case.

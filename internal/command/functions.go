@@ -139,10 +139,7 @@ func parseFunctionLoad(args [][]byte) (op librariesOp, err error) {
 
 func (x *scripting) loadLibrary(tx *store.Tx, op librariesOp) resp.Value {
 	name, err := x.storeLibraries(tx, op, resp.LibraryExists)
-	if err != nil {
-		return resp.Err(err)
-	}
-	return resp.BulkString(name)
+	return resp.ErrOr(err, resp.BulkString(name))
 }
 
 func parseFunctionRestore(args [][]byte) (op librariesOp, err error) {
@@ -168,10 +165,8 @@ func parseFunctionRestore(args [][]byte) (op librariesOp, err error) {
 }
 
 func (x *scripting) restoreFunctions(tx *store.Tx, op librariesOp) resp.Value {
-	if _, err := x.storeLibraries(tx, op, resp.LibraryExistsUnquoted); err != nil {
-		return resp.Err(err)
-	}
-	return resp.OK
+	_, err := x.storeLibraries(tx, op, resp.LibraryExistsUnquoted)
+	return resp.ErrOr(err, resp.OK)
 }
 
 // storeLibraries stores the libraries atomically and returns the name of the last one. errExists is

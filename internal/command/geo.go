@@ -24,22 +24,22 @@ func positionSpecs() []*Spec {
 			Name: "geoadd", Arity: -5, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyUpdate), Since: "3.2.0", Complexity: perMember,
 			Summary: "Sets the longitude and latitude of members in a geospatial index, creating the key if needed.",
 			Syntax:  "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]",
-			Do:      Writes(parseGeoAdd, zadd),
+			Do:      writesKey(store.TypeSortedSet, parseGeoAdd, zadd),
 		},
 		{
 			Name: "geopos", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "3.2.0", Complexity: perMember,
 			Summary: "Returns the coordinates of members of a geospatial index.", Syntax: "key member [member ...]",
-			Do: Reads(parseNames, geoOf(resp.NullArray, coordinates)),
+			Do: readsKey(store.TypeSortedSet, parseNames, geoOf(resp.NullArray, coordinates)),
 		},
 		{
 			Name: "geohash", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "3.2.0", Complexity: perMember,
 			Summary: "Returns the positions of members as standard geohash strings.", Syntax: "key member [member ...]",
-			Do: Reads(parseNames, geoOf(resp.Null, func(p geohash.Point) resp.Value { return resp.Bulk(geohash.Text(p)) })),
+			Do: readsKey(store.TypeSortedSet, parseNames, geoOf(resp.Null, func(p geohash.Point) resp.Value { return resp.Bulk(geohash.Text(p)) })),
 		},
 		{
 			Name: "geodist", Arity: -4, Keys: oneKey(KeyRO | KeyAccess), Since: "3.2.0", Complexity: "O(log(N))",
 			Summary: "Computes the distance between two members of a geospatial index.", Syntax: "key member1 member2 [M | KM | FT | MI]",
-			Do: Reads(parseGeoDist, geoDist),
+			Do: readsKey(store.TypeSortedSet, parseGeoDist, geoDist),
 		},
 	}
 }
@@ -109,12 +109,8 @@ func coordinates(p geohash.Point) resp.Value {
 
 // geoOf returns a handler that replies with each member's position, as formatted by the format
 // callback. For a member that does not exist, the reply is the "missing" argument.
-func geoOf(missing resp.Value, format func(p geohash.Point) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
-	return func(r *store.Reader, op namesOp) resp.Value {
-		e, err := find(r, op.key, store.TypeSortedSet)
-		if err != nil {
-			return resp.Err(err)
-		}
+func geoOf(missing resp.Value, format func(p geohash.Point) resp.Value) func(r *store.Reader, e *store.Entry, op namesOp) resp.Value {
+	return func(r *store.Reader, e *store.Entry, op namesOp) resp.Value {
 		z := r.Borrow(e).SortedSet()
 		return eachName(r, op.names, func(name []byte) resp.Value {
 			if score, found := z.Score(name); found {
@@ -126,12 +122,12 @@ func geoOf(missing resp.Value, format func(p geohash.Point) resp.Value) func(r *
 }
 
 type geoDistOp struct {
-	key, from, to []byte
-	unit          float64 // meters per distance unit in the reply
+	from, to []byte
+	unit     float64 // meters per distance unit in the reply
 }
 
 func parseGeoDist(args [][]byte) (geoDistOp, error) {
-	op := geoDistOp{key: args[1], from: args[2], to: args[3], unit: 1}
+	op := geoDistOp{from: args[2], to: args[3], unit: 1}
 	if len(args) > 5 {
 		return op, resp.ErrSyntax
 	}
@@ -157,11 +153,7 @@ func parseLengthUnit(arg []byte) (float64, error) {
 	return 0, resp.ErrUnit
 }
 
-func geoDist(r *store.Reader, op geoDistOp) resp.Value {
-	e, err := find(r, op.key, store.TypeSortedSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func geoDist(r *store.Reader, e *store.Entry, op geoDistOp) resp.Value {
 	z := r.Borrow(e).SortedSet()
 	from, foundFrom := z.Score(op.from)
 	to, foundTo := z.Score(op.to)

@@ -332,16 +332,10 @@ func geoSearch(r *store.Reader, op geoSearchOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	return resp.Lazy(resp.KindArray, len(found), func(yield func(resp.Value) bool) {
-		for i := range found {
-			if !yield(op.reply(&found[i])) {
-				return
-			}
-		}
-	})
+	return resp.Lazy(resp.KindArray, len(found), mapped(slices.Values(found), op.reply))
 }
 
-func (op *geoSearchOp) reply(n *geoResult) resp.Value {
+func (op *geoSearchOp) reply(n geoResult) resp.Value {
 	name := bulkBytes(n.Name)
 	if !op.withDist && !op.withHash && !op.withCoord {
 		return name

@@ -38,12 +38,12 @@ func hashWrites() []*Spec {
 		{
 			Name: "hsetnx", Arity: 4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: "2.0.0", Complexity: "O(1)",
 			Summary: "Sets a hash field unless it already exists.", Syntax: "key field value",
-			Do: Writes(parseFields("hsetnx"), hsetnx),
+			Do: writesKey(store.TypeHash, parseFields("hsetnx"), hsetnx),
 		},
 		{
 			Name: "hdel", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRW | KeyDelete), Since: "2.0.0", Complexity: perField,
 			Summary: "Deletes fields from a hash. The key is deleted when the hash becomes empty.", Syntax: "key field [field ...]",
-			Do: Writes(parseNames, hdel),
+			Do: writesKey(store.TypeHash, parseNames, hdel),
 		},
 	}
 }
@@ -52,14 +52,14 @@ func hashReads() []*Spec {
 	whole := func(s Spec, kind resp.Kind, names, values bool) *Spec {
 		s.Arity, s.Keys, s.Since, s.Syntax = 2, oneKey(KeyRO|KeyAccess), "2.0.0", "key"
 		s.Tips, s.Complexity = []string{"nondeterministic_output_order"}, "O(N) in the size of the hash"
-		s.Flags, s.Do = FlagLazy, Reads(parseKey, wholeHash(kind, names, values))
+		s.Flags, s.Do = FlagLazy, readsKey(store.TypeHash, parseNone, wholeHash(kind, names, values))
 		return &s
 	}
 	return []*Spec{
 		{
 			Name: "hget", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.0.0", Complexity: "O(1)",
 			Summary: "Returns the value of a hash field.", Syntax: "key field",
-			Do: Reads(parseNames, hget),
+			Do: readsKey(store.TypeHash, parseNames, hget),
 		},
 		{
 			Name: "hmget", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.0.0", Complexity: perField,
@@ -69,17 +69,17 @@ func hashReads() []*Spec {
 		{
 			Name: "hexists", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "2.0.0", Complexity: "O(1)",
 			Summary: "Checks whether a hash contains a field.", Syntax: "key field",
-			Do: Reads(parseNames, ofField(func(_ collection.Field, found bool) resp.Value { return resp.Flag(found) })),
+			Do: readsKey(store.TypeHash, parseNames, ofField(func(_ collection.Field, found bool) resp.Value { return resp.Flag(found) })),
 		},
 		{
 			Name: "hstrlen", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "3.2.0", Complexity: "O(1)",
 			Summary: "Returns the length in bytes of a hash field's value.", Syntax: "key field",
-			Do: Reads(parseNames, ofField(func(f collection.Field, _ bool) resp.Value { return resp.Int(int64(len(f.Value))) })),
+			Do: readsKey(store.TypeHash, parseNames, ofField(func(f collection.Field, _ bool) resp.Value { return resp.Int(int64(len(f.Value))) })),
 		},
 		{
 			Name: "hlen", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "2.0.0", Complexity: "O(1)",
 			Summary: "Counts the fields in a hash.", Syntax: "key",
-			Do: Reads(parseKey, lengthOf(store.TypeHash)),
+			Do: readsKey(store.TypeHash, parseNone, lengthOf),
 		},
 		whole(Spec{Name: "hgetall", Summary: "Returns all fields and values of a hash."}, resp.KindMap, true, true),
 		whole(Spec{Name: "hkeys", Summary: "Returns the field names of a hash."}, resp.KindArray, true, false),
@@ -114,10 +114,15 @@ func spendSearches(r *store.Reader, length, n int) {
 // findHash is like find for a hash in which the caller will look up n fields.
 func findHash(r *store.Reader, key []byte, n int) (*store.Entry, error) {
 	e, err := find(r, key, store.TypeHash)
+	spendLookups(r, e, n)
+	return e, err
+}
+
+// spendLookups charges for looking up n fields in the hash in e, which may be nil.
+func spendLookups(r *store.Reader, e *store.Entry, n int) {
 	if e != nil {
 		spendSearches(r, e.Len(), n)
 	}
-	return e, err
 }
 
 // storeHash is like storeCollection. It also charges for sorting a hash that is no longer small.
@@ -147,11 +152,8 @@ func hset(tx *store.Tx, op fieldsOp) resp.Value {
 	return resp.Int(int64(added))
 }
 
-func hdel(tx *store.Tx, op namesOp) resp.Value {
-	e, err := findHash(&tx.Reader, op.key, len(op.names))
-	if err != nil {
-		return resp.Err(err)
-	}
+func hdel(tx *store.Tx, e *store.Entry, op namesOp) resp.Value {
+	spendLookups(&tx.Reader, e, len(op.names))
 	if spendChanges(tx, e, len(op.names)); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
@@ -163,11 +165,8 @@ func hdel(tx *store.Tx, op namesOp) resp.Value {
 	return resp.Int(int64(removed))
 }
 
-func hsetnx(tx *store.Tx, op fieldsOp) resp.Value {
-	e, err := findHash(&tx.Reader, op.key, 1)
-	if err != nil {
-		return resp.Err(err)
-	}
+func hsetnx(tx *store.Tx, e *store.Entry, op fieldsOp) resp.Value {
+	spendLookups(&tx.Reader, e, 1)
 	h := tx.Borrow(e).Hash()
 	if _, found := h.Get(op.pairs[0]); found {
 		return resp.Zero
@@ -177,22 +176,16 @@ func hsetnx(tx *store.Tx, op fieldsOp) resp.Value {
 
 // ofField returns a handler that computes its reply from one hash field, which may not exist.
 // The reply must not alias the field.
-func ofField(reply func(f collection.Field, found bool) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
-	return func(r *store.Reader, op namesOp) resp.Value {
-		e, err := findHash(r, op.key, 1)
-		if err != nil {
-			return resp.Err(err)
-		}
+func ofField(reply func(f collection.Field, found bool) resp.Value) func(r *store.Reader, e *store.Entry, op namesOp) resp.Value {
+	return func(r *store.Reader, e *store.Entry, op namesOp) resp.Value {
+		spendLookups(r, e, 1)
 		h := r.Borrow(e).Hash()
 		return reply(h.Get(op.names[0]))
 	}
 }
 
-func hget(r *store.Reader, op namesOp) resp.Value {
-	e, err := findHash(r, op.key, 1)
-	if err != nil {
-		return resp.Err(err)
-	}
+func hget(r *store.Reader, e *store.Entry, op namesOp) resp.Value {
+	spendLookups(r, e, 1)
 	from := pick(r, e, 1)
 	h := from.hash()
 	return valueOf(from, &h, op.names[0])
@@ -217,12 +210,8 @@ func hmget(r *store.Reader, op namesOp) resp.Value {
 	return eachName(r, op.names, func(name []byte) resp.Value { return valueOf(from, &h, name) })
 }
 
-func wholeHash(kind resp.Kind, names, values bool) func(r *store.Reader, key []byte) resp.Value {
-	return func(r *store.Reader, key []byte) resp.Value {
-		e, err := find(r, key, store.TypeHash)
-		if err != nil {
-			return resp.Err(err)
-		}
+func wholeHash(kind resp.Kind, names, values bool) func(r *store.Reader, e *store.Entry, _ none) resp.Value {
+	return func(r *store.Reader, e *store.Entry, _ none) resp.Value {
 		h := r.Hash(e)
 		n := h.Len()
 		if names && values {
@@ -244,22 +233,18 @@ func hashScanSpecs() []*Spec {
 			Name: "hscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: nondeterministic(), Complexity: "O(COUNT) per call",
 			Summary: "Iterates over the fields of a hash using a cursor.",
 			Syntax:  "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
-			Do:      Reads(parseElementScan("novalues"), hscan),
+			Do:      readsKey(store.TypeHash, parseElementScan("novalues"), hscan),
 		},
 		{
 			Name: "hrandfield", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0", Tips: nondeterministic(),
 			Complexity: "O(N) in the number of fields returned",
 			Summary:    "Returns random fields of a hash, optionally with their values.", Syntax: "key [count [WITHVALUES]]",
-			Do: Reads(parseRandom("withvalues"), hrandfield),
+			Do: readsKey(store.TypeHash, parseRandom("withvalues"), hrandfield),
 		},
 	}
 }
 
-func hscan(r *store.Reader, op scanOp) resp.Value {
-	e, err := find(r, op.key, store.TypeHash)
-	if err != nil {
-		return resp.Err(err)
-	}
+func hscan(r *store.Reader, e *store.Entry, op scanOp) resp.Value {
 	from := pick(r, e, int64(op.count))
 	h, p := from.hash(), op.page(r)
 	if op.cursor != 0 && h.Small() { // Scan hashes every name, including those that it skips
@@ -277,11 +262,7 @@ func hscan(r *store.Reader, op scanOp) resp.Value {
 	return p.reply(next)
 }
 
-func hrandfield(r *store.Reader, op randomOp) resp.Value {
-	e, err := find(r, op.key, store.TypeHash)
-	if err != nil {
-		return resp.Err(err)
-	}
+func hrandfield(r *store.Reader, e *store.Entry, op randomOp) resp.Value {
 	from := op.pick(r, e)
 	h := from.hash()
 	return op.reply(from, h.Len(), func(i int) ([]byte, resp.Value) {

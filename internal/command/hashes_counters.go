@@ -18,11 +18,11 @@ func hashCounters() []*Spec {
 		counter(Spec{
 			Name: "hincrby", Since: "2.0.0", Syntax: "key field increment",
 			Summary: "Increments the integer stored in a hash field by the given amount. A missing field is treated as 0.",
-		}, Writes(parseAddField, hincrby)),
+		}, writesKey(store.TypeHash, parseAddField, hincrby)),
 		counter(Spec{
 			Name: "hincrbyfloat", Since: "2.6.0", Syntax: "key field number",
 			Summary: "Increments the number stored in a hash field by a floating-point value. A missing field is treated as 0.",
-		}, Writes(parseAddFieldFloat, hincrbyfloat)),
+		}, writesKey(store.TypeHash, parseAddFieldFloat, hincrbyfloat)),
 	}
 }
 
@@ -36,14 +36,12 @@ func parseAddField(args [][]byte) (addFieldOp, error) {
 	return addFieldOp{key: args[1], field: args[2], by: by}, err
 }
 
-func hincrby(tx *store.Tx, op addFieldOp) resp.Value {
-	e, err := findHash(&tx.Reader, op.key, 2)
-	if err != nil {
-		return resp.Err(err)
-	}
+func hincrby(tx *store.Tx, e *store.Entry, op addFieldOp) resp.Value {
+	spendLookups(&tx.Reader, e, 2)
 	h := tx.Edit(e).Hash()
 	f, found := h.Get(op.field)
 	var n int64
+	var err error
 	if found {
 		if n, err = resp.ParseInt(f.Value); err != nil {
 			return resp.Err(resp.ErrHashInteger)
@@ -73,11 +71,8 @@ func parseAddFieldFloat(args [][]byte) (addFieldFloatOp, error) {
 	return addFieldFloatOp{key: args[1], field: args[2], by: by}, nil
 }
 
-func hincrbyfloat(tx *store.Tx, op addFieldFloatOp) resp.Value {
-	e, err := findHash(&tx.Reader, op.key, 2)
-	if err != nil {
-		return resp.Err(err)
-	}
+func hincrbyfloat(tx *store.Tx, e *store.Entry, op addFieldFloatOp) resp.Value {
+	spendLookups(&tx.Reader, e, 2)
 	h := tx.Edit(e).Hash()
 	f, found := h.Get(op.field)
 	n := new(big.Float)

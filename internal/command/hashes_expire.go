@@ -27,7 +27,9 @@ func fieldTTLSpecs() []*Spec {
 	}
 	query := func(s Spec, tips []string, u timeUnit) *Spec {
 		s.Keys, s.Tips = oneKey(KeyRO|KeyAccess), tips
-		return named(s, Reads(parseFieldNames, func(r *store.Reader, op namesOp) resp.Value { return fieldTTLs(r, op, u) }))
+		return named(s, readsKey(store.TypeHash, parseFieldNames, func(r *store.Reader, e *store.Entry, op namesOp) resp.Value {
+			return fieldTTLs(r, e, op, u)
+		}))
 	}
 	return []*Spec{
 		query(Spec{Name: "httl", Summary: "Returns the remaining TTL of hash fields in seconds."}, nondeterministic(), ttlSeconds),
@@ -52,11 +54,8 @@ func parseFieldNames(args [][]byte) (namesOp, error) {
 }
 
 // fieldTTLs replies with the TTL or expire time of each field. Seconds are rounded up.
-func fieldTTLs(r *store.Reader, op namesOp, u timeUnit) resp.Value {
-	e, err := findHash(r, op.key, len(op.names))
-	if err != nil {
-		return resp.Err(err)
-	}
+func fieldTTLs(r *store.Reader, e *store.Entry, op namesOp, u timeUnit) resp.Value {
+	spendLookups(r, e, len(op.names))
 	h := r.Borrow(e).Hash()
 	return eachName(r, op.names, func(name []byte) resp.Value {
 		f, found := h.Get(name)

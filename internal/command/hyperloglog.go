@@ -114,7 +114,7 @@ func pfcount(r *store.Reader, keys [][]byte) resp.Value {
 	}
 	_, s, err := findSketch(r, keys[0])
 	if s == nil {
-		return errOr(err, resp.Zero)
+		return resp.ErrOr(err, resp.Zero)
 	}
 	r.Spend(sketchWork)
 	n, err := s.Estimate()

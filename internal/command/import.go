@@ -49,8 +49,7 @@ func importSpecs() []*Spec {
 
 // ImportStep returns the arguments for the operation that applies effects and records the progress.
 func ImportStep(version uint64, p Progress, effects ...Effect) [][]byte {
-	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
-	args := [][]byte{[]byte(importStepName), strconv.AppendUint(nil, version, 10), number(p.Offset), number(int64(p.DB)), number(p.Keys), number(p.CompleteUntil)}
+	args := [][]byte{[]byte(importStepName), strconv.AppendUint(nil, version, 10), formatInt(p.Offset), formatInt(int64(p.DB)), formatInt(p.Keys), formatInt(p.CompleteUntil)}
 	return appendEffects(args, effects)
 }
 

@@ -57,11 +57,7 @@ func (s *Spec) subInfo() resp.Value {
 	if len(s.Sub) == 0 {
 		return resp.Set()
 	}
-	subs := make([]resp.Value, len(s.Sub))
-	for i, sub := range s.Sub {
-		subs[i] = sub.info()
-	}
-	return resp.Array(subs...)
+	return resp.ArrayOf(s.Sub, (*Spec).info)
 }
 
 func (k *Keys) info() resp.Value {
@@ -132,11 +128,7 @@ func (s *Spec) docs() resp.Value {
 }
 
 func argumentList(args []Argument) resp.Value {
-	list := make([]resp.Value, len(args))
-	for i := range args {
-		list[i] = args[i].docs()
-	}
-	return resp.Array(list...)
+	return resp.ArrayOf(args, func(a Argument) resp.Value { return a.docs() })
 }
 
 func (a *Argument) docs() resp.Value {

@@ -71,35 +71,41 @@ func DumpPayload(v store.Value, sizeHint int) []byte {
 		s := collection.StreamOf(v.Body(), 0)
 		return rdb.StreamPayload(&s, sizeHint)
 	}
-	var hash collection.Hash
-	if v.Type() == store.TypeHash {
-		hash = collection.HashOf(v.Body(), 0)
-	}
-	w := rdb.NewWriter(dumpKinds[v.Type()], v.Len(), sizeHint, hash.NextExpiry())
+	body := v.Body()
+	w := rdb.NewWriter(DumpKind(v.Type()), v.Len(), sizeHint, body.NextExpiry())
+	DumpElements(v, func(e rdb.Element) { w.Add(&e) })
+	return w.Payload()
+}
+
+// DumpKind returns the RDB kind for values of type t.
+func DumpKind(t store.Type) rdb.Kind { return dumpKinds[t] }
+
+// DumpElements passes the elements of v, which must not be a stream, to add.
+func DumpElements(v store.Value, add func(e rdb.Element)) {
 	switch v.Type() {
 	case store.TypeHash:
+		hash := collection.HashOf(v.Body(), 0)
 		for f := range hash.All() {
-			w.Add(&rdb.Element{Name: f.Name, Value: f.Value, ExpireTime: f.ExpireTime})
+			add(rdb.Element{Name: f.Name, Value: f.Value, ExpireTime: f.ExpireTime})
 		}
 	case store.TypeList:
 		list := collection.ListOf(v.Body(), 0)
 		for item := range list.From(0) {
-			w.Add(&rdb.Element{Name: item})
+			add(rdb.Element{Name: item})
 		}
 	case store.TypeSet:
 		set := collection.SetOf(v.Body(), 0)
 		for name := range set.All() {
-			w.Add(&rdb.Element{Name: name})
+			add(rdb.Element{Name: name})
 		}
 	case store.TypeSortedSet:
 		set := collection.SortedSetOf(v.Body(), 0)
 		for m := range set.From(0) {
-			w.Add(&rdb.Element{Name: m.Name, Score: m.Score})
+			add(rdb.Element{Name: m.Name, Score: m.Score})
 		}
 	default:
-		w.Add(&rdb.Element{Name: v.Bytes()})
+		add(rdb.Element{Name: v.Bytes()})
 	}
-	return w.Payload()
 }
 
 type restoreOp struct {

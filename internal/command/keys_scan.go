@@ -143,7 +143,6 @@ func (m *matcher) reply(v resp.Value) resp.Value {
 
 // scanOp is a SCAN, HSCAN, SSCAN or ZSCAN call.
 type scanOp struct {
-	key      []byte // key of the collection; nil for SCAN
 	cursor   uint64
 	count    int
 	pattern  []byte // nil matches any name
@@ -163,11 +162,7 @@ func parseScan(args [][]byte) (scanOp, error) { return parseScanOptions(args[1:]
 // parseElementScan returns a parser for HSCAN, SSCAN or ZSCAN. extra is the name of an additional
 // option that the command accepts, if any.
 func parseElementScan(extra string) func(args [][]byte) (scanOp, error) {
-	return func(args [][]byte) (scanOp, error) {
-		op, err := parseScanOptions(args[2:], extra)
-		op.key = args[1]
-		return op, err
-	}
+	return func(args [][]byte) (scanOp, error) { return parseScanOptions(args[2:], extra) }
 }
 
 func parseScanOptions(args [][]byte, extra string) (scanOp, error) {

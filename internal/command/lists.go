@@ -21,17 +21,17 @@ func listReads() []*Spec {
 		{
 			Name: "llen", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.0.0", Complexity: "O(1)",
 			Summary: "Counts the elements in a list.", Syntax: "key",
-			Do: Reads(parseKey, lengthOf(store.TypeList)),
+			Do: readsKey(store.TypeList, parseNone, lengthOf),
 		},
 		{
 			Name: "lrange", Arity: 4, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(N) in the number of elements returned",
 			Summary: "Returns the elements of a list between two indexes, inclusive.", Syntax: "key start stop",
-			Do: Reads(parseRange, lrange),
+			Do: readsKey(store.TypeList, parseRange, lrange),
 		},
 		{
 			Name: "lindex", Arity: 3, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(log N)",
 			Summary: "Returns the element at an index in a list.", Syntax: "key index",
-			Do: Reads(parseIndex, lindex),
+			Do: readsKey(store.TypeList, parseIndex, lindex),
 		},
 		{
 			Name: "lpos", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "6.0.6", Complexity: "O(N) in the number of elements examined",
@@ -47,23 +47,23 @@ func listWrites() []*Spec {
 		{
 			Name: "lset", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyUpdate), Since: "1.0.0", Complexity: "O(log N)",
 			Summary: "Replaces the element at an index in a list.", Syntax: "key index element",
-			Do: Writes(parseIndex, lset),
+			Do: writesKey(store.TypeList, parseIndex, lset),
 		},
 		{
 			Name: "linsert", Arity: 5, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyInsert), Since: "2.2.0",
 			Complexity: "O(N) in the number of elements before the pivot",
 			Summary:    "Inserts an element into a list before or after the first occurrence of a pivot.", Syntax: "key <BEFORE | AFTER> pivot element",
-			Do: Writes(parseLInsert, linsert),
+			Do: writesKey(store.TypeList, parseLInsert, linsert),
 		},
 		{
 			Name: "lrem", Arity: 4, Keys: oneKey(KeyRW | KeyDelete), Since: "1.0.0", Complexity: "O(N) in the number of elements examined",
 			Summary: "Removes occurrences of an element from a list. The key is deleted when the list becomes empty.", Syntax: "key count element",
-			Do: Writes(parseIndex, lrem),
+			Do: writesKey(store.TypeList, parseIndex, lrem),
 		},
 		{
 			Name: "ltrim", Arity: 4, Keys: oneKey(KeyRW | KeyDelete), Since: "1.0.0", Complexity: "O(log N)",
 			Summary: "Trims a list to a range of indexes. The key is deleted when the list becomes empty.", Syntax: "key start stop",
-			Do: Writes(parseRange, ltrim),
+			Do: writesKey(store.TypeList, parseRange, ltrim),
 		},
 	}
 }
@@ -85,11 +85,7 @@ func listRange(start, stop int64, n int) (from, to int) {
 	return int(start), int(stop + 1)
 }
 
-func lrange(r *store.Reader, op rangeOp) resp.Value {
-	e, err := find(r, op.key, store.TypeList)
-	if err != nil {
-		return resp.Err(err)
-	}
+func lrange(r *store.Reader, e *store.Entry, op rangeOp) resp.Value {
 	if e == nil {
 		return resp.Empty
 	}
@@ -125,11 +121,7 @@ func (op *indexOp) resolve(n int) (i int, found bool) {
 	return int(at), at >= 0 && at < int64(n)
 }
 
-func lindex(r *store.Reader, op indexOp) resp.Value {
-	e, err := find(r, op.key, store.TypeList)
-	if err != nil {
-		return resp.Err(err)
-	}
+func lindex(r *store.Reader, e *store.Entry, op indexOp) resp.Value {
 	l := r.Borrow(e).List()
 	i, found := op.resolve(l.Len())
 	if !found {
@@ -138,10 +130,9 @@ func lindex(r *store.Reader, op indexOp) resp.Value {
 	return bulkBytes(retain(r, l.At(i)))
 }
 
-func lset(tx *store.Tx, op indexOp) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeList)
-	if err != nil || e == nil {
-		return errOr(err, resp.Err(resp.ErrNoSuchKey))
+func lset(tx *store.Tx, e *store.Entry, op indexOp) resp.Value {
+	if e == nil {
+		return resp.Err(resp.ErrNoSuchKey)
 	}
 	l := tx.Edit(e).List()
 	i, found := op.resolve(l.Len())
@@ -167,10 +158,9 @@ func parseLInsert(args [][]byte) (linsertOp, error) {
 	return op, nil
 }
 
-func linsert(tx *store.Tx, op linsertOp) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeList)
-	if err != nil || e == nil {
-		return errOr(err, resp.Zero)
+func linsert(tx *store.Tx, e *store.Entry, op linsertOp) resp.Value {
+	if e == nil {
+		return resp.Zero
 	}
 	l, at := tx.Edit(e).List(), -1
 	for at = range occurrences(&tx.Reader, &l, op.pivot, firstEnd, l.Len()) {
@@ -190,10 +180,9 @@ func linsert(tx *store.Tx, op linsertOp) resp.Value {
 
 // lrem removes occurrences of op.item. It removes the first op.index occurrences if op.index is
 // positive, the last -op.index if it is negative, and all of them if it is 0.
-func lrem(tx *store.Tx, op indexOp) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeList)
-	if err != nil || e == nil {
-		return errOr(err, resp.Zero)
+func lrem(tx *store.Tx, e *store.Entry, op indexOp) resp.Value {
+	if e == nil {
+		return resp.Zero
 	}
 	l, from, limit, removed := tx.Edit(e).List(), 0, op.index, int64(0)
 	if limit <= 0 {
@@ -221,10 +210,9 @@ func lrem(tx *store.Tx, op indexOp) resp.Value {
 	return resp.Int(removed)
 }
 
-func ltrim(tx *store.Tx, op rangeOp) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeList)
-	if err != nil || e == nil {
-		return errOr(err, resp.OK)
+func ltrim(tx *store.Tx, e *store.Entry, op rangeOp) resp.Value {
+	if e == nil {
+		return resp.OK
 	}
 	l := tx.Edit(e).List()
 	from, to := listRange(op.start, op.end, l.Len())

@@ -14,14 +14,14 @@ func pushPopSpecs() []*Spec {
 		return &Spec{
 			Name: name, Arity: -3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: since,
 			Complexity: "O(N) in the number of elements", Summary: summary, Syntax: "key element [element ...]",
-			Do: Writes(parseNames, push(at, create)),
+			Do: writesKey(store.TypeList, parseNames, push(at, create)),
 		}
 	}
 	pop := func(name, summary string, from end) *Spec {
 		return &Spec{
 			Name: name, Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "1.0.0",
 			Complexity: "O(N) in the number of elements returned", Summary: summary, Syntax: "key [count]",
-			Do: Writes(parsePop(resp.Arity(name)), pop(from)),
+			Do: writesKey(store.TypeList, parsePop(resp.Arity(name)), pop(from)),
 		}
 	}
 	moves := twoKeys(KeyRW|KeyAccess|KeyDelete, KeyRW|KeyInsert)
@@ -125,11 +125,10 @@ const pushWork = 400
 
 // push returns a handler that pushes items onto one end of a list. If create is true, the handler
 // creates the list if it does not exist.
-func push(at end, create bool) func(tx *store.Tx, op namesOp) resp.Value {
-	return func(tx *store.Tx, op namesOp) resp.Value {
-		e, err := find(&tx.Reader, op.key, store.TypeList)
-		if err != nil || e == nil && !create {
-			return errOr(err, resp.Zero)
+func push(at end, create bool) func(tx *store.Tx, e *store.Entry, op namesOp) resp.Value {
+	return func(tx *store.Tx, e *store.Entry, op namesOp) resp.Value {
+		if e == nil && !create {
+			return resp.Zero
 		}
 		if tx.Spend(pushWork * int64(len(op.names))); tx.Left() < 0 {
 			return resp.Err(resp.ErrWork)
@@ -169,12 +168,9 @@ func parsePop(errExtra error) func(args [][]byte) (popOp, error) {
 	}
 }
 
-func pop(from end) func(tx *store.Tx, op popOp) resp.Value {
-	return func(tx *store.Tx, op popOp) resp.Value {
-		e, err := find(&tx.Reader, op.key, store.TypeList)
+func pop(from end) func(tx *store.Tx, e *store.Entry, op popOp) resp.Value {
+	return func(tx *store.Tx, e *store.Entry, op popOp) resp.Value {
 		switch {
-		case err != nil:
-			return resp.Err(err)
 		case e == nil && op.many:
 			return resp.NullArray
 		case e == nil:
@@ -271,7 +267,7 @@ func parseMPop(args [][]byte, first, last string) (mpopOp, error) {
 func lmpop(tx *store.Tx, op mpopOp) resp.Value {
 	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeList)
 	if err != nil || e == nil {
-		return errOr(err, resp.NullArray)
+		return resp.ErrOr(err, resp.NullArray)
 	}
 	return resp.Array(resp.Bulk(clone(key)), popItems(tx, e, key, op.from, op.count))
 }
@@ -298,7 +294,7 @@ func parseRPopLPush(args [][]byte) (lmoveOp, error) {
 func lmove(tx *store.Tx, op lmoveOp) resp.Value {
 	source, err := find(&tx.Reader, op.from, store.TypeList)
 	if err != nil || source == nil {
-		return errOr(err, resp.Null)
+		return resp.ErrOr(err, resp.Null)
 	}
 	target, err := find(&tx.Reader, op.to, store.TypeList)
 	if err != nil {

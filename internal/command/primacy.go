@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"strconv"
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -59,10 +60,7 @@ func primacySet(sc *ScriptContext, args [][]byte) resp.Value {
 	if err != nil || importErr != nil || next == nil || progress == nil && sc.r.Import() == nil {
 		return resp.Err(resp.ErrSyntax)
 	}
-	current := sc.r.Primacy()
-	if current == nil {
-		current = &primacy.State{}
-	}
+	current := cmp.Or(sc.r.Primacy(), &primacy.State{})
 	switch {
 	case string(args[1]) != strconv.FormatUint(current.Version, 10):
 		return resp.Err(resp.ErrImportChanged)

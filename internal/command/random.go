@@ -13,7 +13,6 @@ const randomWork = 200
 
 // randomOp is an HRANDFIELD, SRANDMEMBER or ZRANDMEMBER call.
 type randomOp struct {
-	key    []byte
 	single bool  // no count was given: reply with one element or null
 	count  int64 // if negative, elements may repeat
 	pairs  bool  // include each element's value or score
@@ -57,7 +56,7 @@ func (op *randomOp) reply(from picker, n int, at func(i int) (name []byte, with 
 // or scores, or "" if the command has no such option.
 func parseRandom(pairs string) func(args [][]byte) (randomOp, error) {
 	return func(args [][]byte) (randomOp, error) {
-		op := randomOp{key: args[1], single: len(args) == 2}
+		op := randomOp{single: len(args) == 2}
 		if op.single {
 			return op, nil
 		}

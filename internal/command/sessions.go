@@ -68,7 +68,7 @@ func parsePolicyCommand(args [][]byte) (policyCommand, error) {
 		p, err := session.ParsePolicy(string(args[3]), policyOptions(args[4:]))
 		return func(tx *store.Tx) resp.Value {
 			p.DB = tx.DB()
-			return errOr(setPolicy(tx, p), resp.OK)
+			return resp.ErrOr(setPolicy(tx, p), resp.OK)
 		}, err
 	}
 	return nil, resp.ErrSyntax
@@ -97,7 +97,7 @@ func deletePolicy(tx *store.Tx, name string) resp.Value {
 	if tx.System().Policies.Find(name) == nil {
 		return resp.Zero
 	}
-	return errOr(tx.PutShared(store.PolicyDeletion(name)), resp.One)
+	return resp.ErrOr(tx.PutShared(store.PolicyDeletion(name)), resp.One)
 }
 
 // Costs of the maps in replies.
@@ -262,5 +262,5 @@ func frozenDryRun(f *store.Frozen, db int, args [][]byte) resp.Value {
 		}
 		return nil
 	})
-	return errOr(err, counts.reply())
+	return resp.ErrOr(err, counts.reply())
 }

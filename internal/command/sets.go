@@ -19,12 +19,12 @@ func setWrites() []*Spec {
 		{
 			Name: "sadd", Arity: -3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: "1.0.0", Complexity: perMember,
 			Summary: "Adds members to a set, creating the key if needed.", Syntax: "key member [member ...]",
-			Do: Writes(parseNames, changeMembers((*collection.Set).AddAll, "sadd")),
+			Do: writesKey(store.TypeSet, parseNames, changeMembers((*collection.Set).AddAll, "sadd")),
 		},
 		{
 			Name: "srem", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRW | KeyDelete), Since: "1.0.0", Complexity: perMember,
 			Summary: "Removes members from a set. The key is deleted when the set becomes empty.", Syntax: "key member [member ...]",
-			Do: Writes(parseNames, changeMembers((*collection.Set).DeleteAll, "srem")),
+			Do: writesKey(store.TypeSet, parseNames, changeMembers((*collection.Set).DeleteAll, "srem")),
 		},
 		{
 			Name: "smove", Arity: 4, Flags: FlagFast, Keys: twoKeys(KeyRW|KeyAccess|KeyDelete, KeyRW|KeyInsert), Since: "1.0.0", Complexity: "O(1)",
@@ -40,34 +40,30 @@ func setReads() []*Spec {
 			Name: "smembers", Arity: 2, Flags: FlagLazy, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(N) in the size of the set",
 			Tips:    []string{"nondeterministic_output_order"},
 			Summary: "Lists the members of a set.", Syntax: "key",
-			Do: Reads(parseKey, smembers),
+			Do: readsKey(store.TypeSet, parseNone, smembers),
 		},
 		{
 			Name: "sismember", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.0.0", Complexity: "O(1)",
 			Summary: "Checks whether a set contains a member.", Syntax: "key member",
-			Do: Reads(parseNames, sismember),
+			Do: readsKey(store.TypeSet, parseNames, sismember),
 		},
 		{
 			Name: "smismember", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0", Complexity: "O(N) in the number of members specified",
 			Summary: "Checks whether a set contains each of the specified members.", Syntax: "key member [member ...]",
-			Do: Reads(parseNames, smismember),
+			Do: readsKey(store.TypeSet, parseNames, smismember),
 		},
 		{
 			Name: "scard", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.0.0", Complexity: "O(1)",
 			Summary: "Counts the members of a set.", Syntax: "key",
-			Do: Reads(parseKey, lengthOf(store.TypeSet)),
+			Do: readsKey(store.TypeSet, parseNone, lengthOf),
 		},
 	}
 }
 
 // changeMembers returns a handler that adds or removes members and replies with the number of
 // members added or removed.
-func changeMembers(change func(s *collection.Set, names [][]byte) int, event string) func(tx *store.Tx, op namesOp) resp.Value {
-	return func(tx *store.Tx, op namesOp) resp.Value {
-		e, err := find(&tx.Reader, op.key, store.TypeSet)
-		if err != nil {
-			return resp.Err(err)
-		}
+func changeMembers(change func(s *collection.Set, names [][]byte) int, event string) func(tx *store.Tx, e *store.Entry, op namesOp) resp.Value {
+	return func(tx *store.Tx, e *store.Entry, op namesOp) resp.Value {
 		if spendChanges(tx, e, len(op.names)); tx.Left() < 0 {
 			return resp.Err(resp.ErrWork)
 		}
@@ -89,7 +85,7 @@ func parseSMove(args [][]byte) (smoveOp, error) {
 func smove(tx *store.Tx, op smoveOp) resp.Value {
 	from, err := find(&tx.Reader, op.from, store.TypeSet)
 	if from == nil {
-		return errOr(err, resp.Zero)
+		return resp.ErrOr(err, resp.Zero)
 	}
 	to, err := find(&tx.Reader, op.to, store.TypeSet)
 	if err != nil {
@@ -108,11 +104,7 @@ func smove(tx *store.Tx, op smoveOp) resp.Value {
 	return resp.One
 }
 
-func smembers(r *store.Reader, key []byte) resp.Value {
-	e, err := find(r, key, store.TypeSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func smembers(r *store.Reader, e *store.Entry, _ none) resp.Value {
 	return wholeSet(r.Set(e))
 }
 
@@ -127,20 +119,12 @@ func wholeSet(s collection.Set) resp.Value {
 	})
 }
 
-func sismember(r *store.Reader, op namesOp) resp.Value {
-	e, err := find(r, op.key, store.TypeSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func sismember(r *store.Reader, e *store.Entry, op namesOp) resp.Value {
 	s := r.Borrow(e).Set()
 	return resp.Flag(s.Has(op.names[0]))
 }
 
-func smismember(r *store.Reader, op namesOp) resp.Value {
-	e, err := find(r, op.key, store.TypeSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func smismember(r *store.Reader, e *store.Entry, op namesOp) resp.Value {
 	s := r.Borrow(e).Set()
 	return eachName(r, op.names, func(name []byte) resp.Value { return resp.Flag(s.Has(name)) })
 }

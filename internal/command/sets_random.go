@@ -15,26 +15,23 @@ func setRandomSpecs() []*Spec {
 			Name: "spop", Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "1.0.0", Tips: nondeterministic(),
 			Complexity: perReturned,
 			Summary:    "Pops random members from a set. The key is deleted when the set becomes empty.", Syntax: "key [count]",
-			Do: Writes(parsePop(resp.ErrSyntax), spop),
+			Do: writesKey(store.TypeSet, parsePop(resp.ErrSyntax), spop),
 		},
 		{
 			Name: "srandmember", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Tips: nondeterministic(), Complexity: perReturned,
 			Summary: "Returns random members of a set without removing them.", Syntax: "key [count]",
-			Do: Reads(parseRandom(""), srandmember),
+			Do: readsKey(store.TypeSet, parseRandom(""), srandmember),
 		},
 		{
 			Name: "sscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: nondeterministic(), Complexity: "O(COUNT) per call",
 			Summary: "Iterates over the members of a set using a cursor.", Syntax: "key cursor [MATCH pattern] [COUNT count]",
-			Do: Reads(parseElementScan(""), sscan),
+			Do: readsKey(store.TypeSet, parseElementScan(""), sscan),
 		},
 	}
 }
 
-func spop(tx *store.Tx, op popOp) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeSet)
+func spop(tx *store.Tx, e *store.Entry, op popOp) resp.Value {
 	switch {
-	case err != nil:
-		return resp.Err(err)
 	case e == nil && !op.many:
 		return resp.Null
 	case e == nil || op.count == 0:
@@ -89,21 +86,13 @@ func withoutAt(tx *store.Tx, e *store.Entry, positions []int) collection.Set {
 	return rest
 }
 
-func srandmember(r *store.Reader, op randomOp) resp.Value {
-	e, err := find(r, op.key, store.TypeSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func srandmember(r *store.Reader, e *store.Entry, op randomOp) resp.Value {
 	from := op.pick(r, e)
 	s := from.set()
 	return op.reply(from, s.Len(), func(i int) ([]byte, resp.Value) { return s.At(i), resp.Null })
 }
 
-func sscan(r *store.Reader, op scanOp) resp.Value {
-	e, err := find(r, op.key, store.TypeSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func sscan(r *store.Reader, e *store.Entry, op scanOp) resp.Value {
 	from := pick(r, e, int64(op.count))
 	s, p := from.set(), op.page(r)
 	next := s.Scan(op.cursor, op.count, func(member []byte) {

@@ -20,17 +20,17 @@ func memberWrites() []*Spec {
 			Name: "zadd", Arity: -4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "1.2.0",
 			Complexity: "O(log(N)) for each member", Summary: "Adds members to a sorted set or updates their scores, creating the key if needed.",
 			Syntax: "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
-			Do:     Writes(parseZAdd, zadd),
+			Do:     writesKey(store.TypeSortedSet, parseZAdd, zadd),
 		},
 		{
 			Name: "zincrby", Arity: 4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "1.2.0",
 			Complexity: "O(log(N))", Summary: "Increments the score of a sorted set member by the given amount. A missing member starts with a score of 0.", Syntax: "key increment member",
-			Do: Writes(parseZIncrBy, zadd),
+			Do: writesKey(store.TypeSortedSet, parseZIncrBy, zadd),
 		},
 		{
 			Name: "zrem", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRW | KeyDelete), Since: "1.2.0", Complexity: "O(log(N)) for each member",
 			Summary: "Removes members from a sorted set. The key is deleted when the set becomes empty.", Syntax: "key member [member ...]",
-			Do: Writes(parseNames, zrem),
+			Do: writesKey(store.TypeSortedSet, parseNames, zrem),
 		},
 	}
 }
@@ -40,24 +40,24 @@ func memberReads() []*Spec {
 		return &Spec{
 			Name: name, Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.0.0", Complexity: "O(log(N))",
 			Summary: summary, Syntax: "key member [WITHSCORE]",
-			Do: Reads(parseZRank(name), zrank(reverse)),
+			Do: readsKey(store.TypeSortedSet, parseZRank(name), zrank(reverse)),
 		}
 	}
 	return []*Spec{
 		{
 			Name: "zscore", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "1.2.0", Complexity: "O(log(N))",
 			Summary: "Returns the score of a sorted set member.", Syntax: "key member",
-			Do: Reads(parseNames, zscore),
+			Do: readsKey(store.TypeSortedSet, parseNames, zscore),
 		},
 		{
 			Name: "zmscore", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0",
 			Complexity: "O(log(N)) for each member", Summary: "Returns the scores of the specified sorted set members.", Syntax: "key member [member ...]",
-			Do: Reads(parseNames, zmscore),
+			Do: readsKey(store.TypeSortedSet, parseNames, zmscore),
 		},
 		{
 			Name: "zcard", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.2.0", Complexity: "O(1)",
 			Summary: "Counts the members of a sorted set.", Syntax: "key",
-			Do: Reads(parseKey, lengthOf(store.TypeSortedSet)),
+			Do: readsKey(store.TypeSortedSet, parseNone, lengthOf),
 		},
 		rank("zrank", "Returns the rank of a sorted set member, counting from the lowest score.", false),
 		rank("zrevrank", "Returns the rank of a sorted set member, counting from the highest score.", true),
@@ -136,11 +136,7 @@ func (op *zaddOp) permits(score, old float64, found bool) bool {
 	return !op.nx && (!op.gt || score > old) && (!op.lt || score < old)
 }
 
-func zadd(tx *store.Tx, op zaddOp) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeSortedSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func zadd(tx *store.Tx, e *store.Entry, op zaddOp) resp.Value {
 	if spendChanges(tx, e, copiesPerMember*len(op.members)); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
@@ -181,11 +177,7 @@ func zincr(tx *store.Tx, e *store.Entry, op *zaddOp) resp.Value {
 	return resp.Double(m.Score + 0) // adding 0 turns -0 into 0
 }
 
-func zrem(tx *store.Tx, op namesOp) resp.Value {
-	e, err := find(&tx.Reader, op.key, store.TypeSortedSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func zrem(tx *store.Tx, e *store.Entry, op namesOp) resp.Value {
 	if spendChanges(tx, e, copiesPerMember*len(op.names)); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
@@ -197,20 +189,12 @@ func zrem(tx *store.Tx, op namesOp) resp.Value {
 	return resp.Int(int64(removed))
 }
 
-func zscore(r *store.Reader, op namesOp) resp.Value {
-	e, err := find(r, op.key, store.TypeSortedSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func zscore(r *store.Reader, e *store.Entry, op namesOp) resp.Value {
 	z := r.Borrow(e).SortedSet()
 	return scoreOf(&z, op.names[0])
 }
 
-func zmscore(r *store.Reader, op namesOp) resp.Value {
-	e, err := find(r, op.key, store.TypeSortedSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func zmscore(r *store.Reader, e *store.Entry, op namesOp) resp.Value {
 	z := r.Borrow(e).SortedSet()
 	return eachName(r, op.names, func(name []byte) resp.Value { return scoreOf(&z, name) })
 }
@@ -224,13 +208,13 @@ func scoreOf(z *collection.SortedSet, name []byte) resp.Value {
 }
 
 type zrankOp struct {
-	key, name []byte
+	name      []byte
 	withScore bool
 }
 
 func parseZRank(command string) func(args [][]byte) (zrankOp, error) {
 	return func(args [][]byte) (zrankOp, error) {
-		op := zrankOp{key: args[1], name: args[2], withScore: len(args) > 3}
+		op := zrankOp{name: args[2], withScore: len(args) > 3}
 		switch {
 		case len(args) > 4:
 			return op, resp.Arity(command)
@@ -241,12 +225,8 @@ func parseZRank(command string) func(args [][]byte) (zrankOp, error) {
 	}
 }
 
-func zrank(reverse bool) func(r *store.Reader, op zrankOp) resp.Value {
-	return func(r *store.Reader, op zrankOp) resp.Value {
-		e, err := find(r, op.key, store.TypeSortedSet)
-		if err != nil {
-			return resp.Err(err)
-		}
+func zrank(reverse bool) func(r *store.Reader, e *store.Entry, op zrankOp) resp.Value {
+	return func(r *store.Reader, e *store.Entry, op zrankOp) resp.Value {
 		z := r.Borrow(e).SortedSet()
 		rank, found := z.Rank(op.name)
 		switch {
@@ -270,22 +250,18 @@ func memberScanSpecs() []*Spec {
 			Name: "zscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: nondeterministic(), Complexity: "O(COUNT) per call",
 			Summary: "Iterates over the members and scores of a sorted set using a cursor.",
 			Syntax:  "key cursor [MATCH pattern] [COUNT count]",
-			Do:      Reads(parseElementScan(""), zscan),
+			Do:      readsKey(store.TypeSortedSet, parseElementScan(""), zscan),
 		},
 		{
 			Name: "zrandmember", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0", Tips: nondeterministic(),
 			Complexity: "O(M*log(N)) with M members returned",
 			Summary:    "Returns random members of a sorted set, optionally with their scores.", Syntax: "key [count [WITHSCORES]]",
-			Do: Reads(parseRandom("withscores"), zrandMember),
+			Do: readsKey(store.TypeSortedSet, parseRandom("withscores"), zrandMember),
 		},
 	}
 }
 
-func zscan(r *store.Reader, op scanOp) resp.Value {
-	e, err := find(r, op.key, store.TypeSortedSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func zscan(r *store.Reader, e *store.Entry, op scanOp) resp.Value {
 	from := pick(r, e, int64(op.count))
 	z, p := from.sortedSet(), op.page(r)
 	next := z.Scan(op.cursor, op.count, func(m collection.Member) {
@@ -296,11 +272,7 @@ func zscan(r *store.Reader, op scanOp) resp.Value {
 	return p.reply(next)
 }
 
-func zrandMember(r *store.Reader, op randomOp) resp.Value {
-	e, err := find(r, op.key, store.TypeSortedSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func zrandMember(r *store.Reader, e *store.Entry, op randomOp) resp.Value {
 	from := op.pick(r, e)
 	z := from.sortedSet()
 	return op.reply(from, z.Len(), func(i int) ([]byte, resp.Value) {
@@ -349,7 +321,7 @@ func zpop(from end) func(tx *store.Tx, op popOp) resp.Value {
 func zmpop(tx *store.Tx, op mpopOp) resp.Value {
 	key, popped, err := popMembers(tx, op)
 	if err != nil || key == nil {
-		return errOr(err, resp.NullArray)
+		return resp.ErrOr(err, resp.NullArray)
 	}
 	return resp.Array(resp.Bulk(clone(key)), popped.arrays())
 }

@@ -15,12 +15,12 @@ func rangeReads() []*Spec {
 		limit     = " [LIMIT offset count]"
 	)
 	read := func(name string, form rangeForm, s Spec) *Spec {
-		s.Name, s.Arity, s.Keys, s.Complexity, s.Do = name, -4, oneKey(KeyRO|KeyAccess), perMember, Reads(form.parse, zrange)
+		s.Name, s.Arity, s.Keys, s.Complexity, s.Do = name, -4, oneKey(KeyRO|KeyAccess), perMember, readsKey(store.TypeSortedSet, form.parse, zrange)
 		return &s
 	}
 	count := func(name string, kind rangeKind, s Spec) *Spec {
 		s.Name, s.Arity, s.Flags, s.Keys, s.Complexity = name, 4, FlagFast, oneKey(KeyRO|KeyAccess), "O(log(N))"
-		s.Syntax, s.Do = "key min max", Reads(rangeForm{kind: kind}.parse, zcount)
+		s.Syntax, s.Do = "key min max", readsKey(store.TypeSortedSet, rangeForm{kind: kind}.parse, zcount)
 		return &s
 	}
 	return []*Spec{
@@ -58,7 +58,7 @@ func rangeReads() []*Spec {
 func rangeWrites() []*Spec {
 	remove := func(name string, kind rangeKind, s Spec) *Spec {
 		s.Name, s.Arity, s.Keys, s.Complexity = name, 4, oneKey(KeyRW|KeyDelete), "O(log(N)+M) with M members removed"
-		s.Do = Writes(rangeForm{kind: kind}.parse, removeRange(name))
+		s.Do = writesKey(store.TypeSortedSet, rangeForm{kind: kind}.parse, removeRange(name))
 		return &s
 	}
 	return []*Spec{
@@ -174,11 +174,7 @@ func (s *selection) parseBounds(first, last []byte, f rangeForm) (err error) {
 	return nil
 }
 
-func zrange(r *store.Reader, op zrangeOp) resp.Value {
-	e, err := find(r, op.key, store.TypeSortedSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func zrange(r *store.Reader, e *store.Entry, op zrangeOp) resp.Value {
 	found := op.members(r.Borrow(e).SortedSet()).retain(r, e)
 	if op.withScores {
 		return found.pairs(resp.KindPairs)
@@ -186,20 +182,12 @@ func zrange(r *store.Reader, op zrangeOp) resp.Value {
 	return found.names()
 }
 
-func zcount(r *store.Reader, op zrangeOp) resp.Value {
-	e, err := find(r, op.key, store.TypeSortedSet)
-	if err != nil {
-		return resp.Err(err)
-	}
+func zcount(r *store.Reader, e *store.Entry, op zrangeOp) resp.Value {
 	return resp.Int(int64(op.members(r.Borrow(e).SortedSet()).n))
 }
 
-func removeRange(event string) func(tx *store.Tx, op zrangeOp) resp.Value {
-	return func(tx *store.Tx, op zrangeOp) resp.Value {
-		e, err := find(&tx.Reader, op.key, store.TypeSortedSet)
-		if err != nil {
-			return resp.Err(err)
-		}
+func removeRange(event string) func(tx *store.Tx, e *store.Entry, op zrangeOp) resp.Value {
+	return func(tx *store.Tx, e *store.Entry, op zrangeOp) resp.Value {
 		found := op.members(tx.Borrow(e).SortedSet())
 		found.remove(tx, e, op.key, event)
 		return resp.Int(int64(found.n))

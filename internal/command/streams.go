@@ -198,7 +198,7 @@ func borrowStream(r *store.Reader, key []byte) (*store.Entry, collection.Stream,
 
 func xlen(r *store.Reader, key []byte) resp.Value {
 	_, s, err := borrowStream(r, key)
-	return errOr(err, resp.Int(int64(s.Len())))
+	return resp.ErrOr(err, resp.Int(int64(s.Len())))
 }
 
 type xrangeOp struct {
@@ -230,7 +230,7 @@ func xrange(r *store.Reader, op xrangeOp) resp.Value {
 	e, s, err := borrowStream(r, op.key)
 	switch {
 	case err != nil || e == nil:
-		return errOr(err, resp.Empty)
+		return resp.ErrOr(err, resp.Empty)
 	case op.count <= 0:
 		return resp.NullArray
 	}

@@ -120,7 +120,7 @@ func (s *streamEdit) setGroup(op *groupOp, event string) resp.Value {
 func createGroup(tx *store.Tx, op groupOp) resp.Value {
 	s, err := editStream(tx, op.key)
 	if err != nil || s.e == nil && !op.create {
-		return errOr(err, resp.Err(resp.ErrNoStream))
+		return resp.ErrOr(err, resp.Err(resp.ErrNoStream))
 	}
 	if _, found := s.Group(op.group.Name); found {
 		return resp.Err(resp.ErrBusyGroup)
@@ -131,7 +131,7 @@ func createGroup(tx *store.Tx, op groupOp) resp.Value {
 func destroyGroup(tx *store.Tx, op groupOp) resp.Value {
 	s, err := editStream(tx, op.key)
 	if err != nil || s.e == nil {
-		return errOr(err, resp.Err(resp.ErrNoStream))
+		return resp.ErrOr(err, resp.Err(resp.ErrNoStream))
 	}
 	tx.SpendChanges(8)
 	deleted := s.DeleteGroup(op.group.Name)
@@ -146,7 +146,7 @@ func inGroup(apply func(s *streamEdit, op *groupOp) resp.Value) func(tx *store.T
 	return func(tx *store.Tx, op groupOp) resp.Value {
 		s, err := editStream(tx, op.key)
 		if err != nil || s.e == nil {
-			return errOr(err, resp.Err(resp.ErrNoStream))
+			return resp.ErrOr(err, resp.Err(resp.ErrNoStream))
 		}
 		if _, found := s.Group(op.group.Name); !found {
 			return resp.Err(resp.NoGroup(op.key, op.group.Name))

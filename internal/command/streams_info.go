@@ -76,7 +76,7 @@ func inspectStream(describe func(x *streamInfo) resp.Value) func(r *store.Reader
 	return func(r *store.Reader, op xinfoOp) resp.Value {
 		e, s, err := borrowStream(r, op.key)
 		if err != nil || e == nil {
-			return errOr(err, resp.Err(resp.ErrNoSuchKey))
+			return resp.ErrOr(err, resp.Err(resp.ErrNoSuchKey))
 		}
 		r.Spend(4 * searchWork)
 		return describe(&streamInfo{xinfoOp: op, r: r, e: e, s: s, counters: countersOf(&s, s.FirstID())})

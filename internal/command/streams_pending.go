@@ -50,7 +50,7 @@ func parseXAck(args [][]byte) (idsOp, error) {
 func xack(tx *store.Tx, op idsOp) resp.Value {
 	s, err := editStream(tx, op.key)
 	if err != nil || s.e == nil {
-		return errOr(err, resp.Zero)
+		return resp.ErrOr(err, resp.Zero)
 	}
 	var acknowledged int64
 	for _, id := range op.ids {
@@ -110,7 +110,7 @@ func parseXPending(args [][]byte) (op xpendingOp, err error) {
 func xpending(r *store.Reader, op xpendingOp) resp.Value {
 	_, s, err := borrowStream(r, op.key)
 	if _, found := s.Group(op.group); err != nil || !found {
-		return errOr(err, resp.Err(resp.NoKeyOrGroup(op.key, op.group)))
+		return resp.ErrOr(err, resp.Err(resp.NoKeyOrGroup(op.key, op.group)))
 	}
 	if r.Spend(4 * searchWork); op.summary {
 		return pendingSummary(r, &s, op.group)

@@ -228,7 +228,7 @@ func xreadgroup(tx *store.Tx, op xreadOp) resp.Value {
 	for _, key := range op.keys {
 		_, s, err := borrowStream(&tx.Reader, key)
 		if _, found := s.Group(op.group); err != nil || !found {
-			return errOr(err, resp.Err(resp.NoGroupToRead(key, op.group)))
+			return resp.ErrOr(err, resp.Err(resp.NoGroupToRead(key, op.group)))
 		}
 	}
 	var pairs []resp.Value

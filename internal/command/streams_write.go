@@ -2,6 +2,7 @@ package command
 
 import (
 	"bytes"
+	"cmp"
 	"math"
 
 	"github.com/holdfast/holdfast/internal/redis/collection"
@@ -98,7 +99,7 @@ func (t *trimRule) parseOption(args [][]byte) (used int, err error) {
 		return 0, nil
 	case is(args[0], "limit"):
 		t.hasLimit = true
-		t.limit, err = parseNonNegative(args[1], resp.ErrTrimLimit)
+		t.limit, err = parseUpTo(math.MaxInt64, args[1], resp.ErrTrimLimit)
 		return 2, err
 	case !is(args[0], "maxlen") && !is(args[0], "minid"):
 		return 0, nil
@@ -113,17 +114,9 @@ func (t *trimRule) parseOption(args [][]byte) (used int, err error) {
 		t.minID, err = parseStreamID(args[used-1], 0)
 	} else {
 		t.byLen = true
-		t.maxLen, err = parseNonNegative(args[used-1], resp.ErrTrimMaxLen)
+		t.maxLen, err = parseUpTo(math.MaxInt64, args[used-1], resp.ErrTrimMaxLen)
 	}
 	return used, err
-}
-
-func parseNonNegative(arg []byte, negative error) (int64, error) {
-	n, err := resp.ParseInt(arg)
-	if n < 0 {
-		return 0, negative
-	}
-	return n, err
 }
 
 // finish validates the combination of options and applies the default limit.
@@ -240,7 +233,7 @@ func (op *xaddOp) resolveID(last collection.StreamID, now int64) collection.Stre
 func xadd(tx *store.Tx, op xaddOp) resp.Value {
 	s, err := editStream(tx, op.key)
 	if err != nil || s.e == nil && op.noCreate {
-		return errOr(err, resp.Null)
+		return resp.ErrOr(err, resp.Null)
 	}
 	last := s.State().LastID
 	if last == collection.MaxStreamID() {
@@ -312,7 +305,7 @@ func parseXDel(args [][]byte) (idsOp, error) {
 func xdel(tx *store.Tx, op idsOp) resp.Value {
 	s, err := editStream(tx, op.key)
 	if err != nil || s.e == nil {
-		return errOr(err, resp.Zero)
+		return resp.ErrOr(err, resp.Zero)
 	}
 	if tx.SpendChanges(len(op.ids)); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
@@ -346,7 +339,7 @@ func parseXSetID(args [][]byte) (op xsetidOp, err error) {
 	for rest := args[3:]; err == nil && len(rest) > 0; rest = rest[2:] {
 		switch {
 		case len(rest) > 1 && is(rest[0], "entriesadded"):
-			op.EntriesAdded, err = parseNonNegative(rest[1], resp.ErrEntriesAdded)
+			op.EntriesAdded, err = parseUpTo(math.MaxInt64, rest[1], resp.ErrEntriesAdded)
 		case len(rest) > 1 && is(rest[0], "maxdeletedid"):
 			if op.MaxDeletedID, err = parseStreamID(rest[1], 0); op.LastID.Less(op.MaxDeletedID) {
 				err = resp.ErrBelowGivenMax
@@ -361,15 +354,13 @@ func parseXSetID(args [][]byte) (op xsetidOp, err error) {
 func xsetid(tx *store.Tx, op xsetidOp) resp.Value {
 	s, err := editStream(tx, op.key)
 	if err != nil || s.e == nil {
-		return errOr(err, resp.Err(resp.ErrNoSuchKey))
+		return resp.ErrOr(err, resp.Err(resp.ErrNoSuchKey))
 	}
 	old, state := s.State(), op.StreamState
 	if state.EntriesAdded < 0 {
 		state.EntriesAdded = old.EntriesAdded
 	}
-	if state.MaxDeletedID.IsZero() {
-		state.MaxDeletedID = old.MaxDeletedID
-	}
+	state.MaxDeletedID = cmp.Or(state.MaxDeletedID, old.MaxDeletedID)
 	switch {
 	case state.LastID.Less(old.MaxDeletedID) && !tx.Primacy().Replicating(): // a Redis 7.0 source allows it
 		return resp.Err(resp.ErrBelowMaxDeleted)

@@ -22,7 +22,7 @@ func stringReads() []*Spec {
 		{
 			Name: "get", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(1)",
 			Summary: "Returns the string stored at a key.", Syntax: "key",
-			Do: Reads(parseKey, get),
+			Do: readsKey(store.TypeString, parseNone, get),
 		},
 		{
 			Name: "mget", Arity: -2, Flags: FlagFast, Keys: everyKey(KeyRO | KeyAccess), Since: "1.0.0",
@@ -33,7 +33,7 @@ func stringReads() []*Spec {
 		{
 			Name: "strlen", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "2.2.0", Complexity: "O(1)",
 			Summary: "Returns the length of a string in bytes.", Syntax: "key",
-			Do: Reads(parseKey, strlen),
+			Do: readsKey(store.TypeString, parseNone, strlen),
 		},
 		{
 			Name: "getrange", Arity: 4, Keys: oneKey(KeyRO | KeyAccess), Since: "2.4.0", Complexity: perByte,
@@ -49,13 +49,7 @@ func stringReads() []*Spec {
 	}
 }
 
-func get(r *store.Reader, key []byte) resp.Value {
-	e, err := findString(r, key)
-	if err != nil {
-		return resp.Err(err)
-	}
-	return bulk(e)
-}
+func get(_ *store.Reader, e *store.Entry, _ none) resp.Value { return bulk(e) }
 
 func mget(r *store.Reader, keys [][]byte) resp.Value {
 	list := make([]resp.Value, len(keys))
@@ -66,10 +60,9 @@ func mget(r *store.Reader, keys [][]byte) resp.Value {
 	return resp.Array(list...)
 }
 
-func strlen(r *store.Reader, key []byte) resp.Value {
-	e, err := findString(r, key)
-	if err != nil || e == nil {
-		return errOr(err, resp.Zero)
+func strlen(_ *store.Reader, e *store.Entry, _ none) resp.Value {
+	if e == nil {
+		return resp.Zero
 	}
 	return resp.Int(int64(e.StringLen()))
 }
@@ -124,22 +117,18 @@ func getExSpecs() []*Spec {
 		{
 			Name: "getdel", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "6.2.0", Complexity: "O(1)",
 			Summary: "Deletes a key and returns the string that it held.", Syntax: "key",
-			Do: Writes(parseKey, getDel),
+			Do: writesKey(store.TypeString, parseKey, getDel),
 		},
 		{
 			Name: "getex", Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "6.2.0", Complexity: "O(1)",
 			Summary: "Returns the string stored at a key and optionally sets or removes its TTL.",
 			Syntax:  "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
-			Do:      Writes(parseGetEx, getEx),
+			Do:      writesKey(store.TypeString, parseGetEx, getEx),
 		},
 	}
 }
 
-func getDel(tx *store.Tx, key []byte) resp.Value {
-	e, err := findString(&tx.Reader, key)
-	if err != nil {
-		return resp.Err(err)
-	}
+func getDel(tx *store.Tx, e *store.Entry, key []byte) resp.Value {
 	reply := bulk(e)
 	if e != nil {
 		remove(tx, key)
@@ -180,11 +169,7 @@ func parseGetEx(args [][]byte) (getExOp, error) {
 	return op, err
 }
 
-func getEx(tx *store.Tx, op getExOp) resp.Value {
-	e, err := findString(&tx.Reader, op.key)
-	if err != nil {
-		return resp.Err(err)
-	}
+func getEx(tx *store.Tx, e *store.Entry, op getExOp) resp.Value {
 	if e == nil {
 		return resp.Null
 	}

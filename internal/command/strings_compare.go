@@ -30,7 +30,7 @@ func compareSpecs() []*Spec {
 		{
 			Name: "digest", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "8.4.0", Newer: true, Complexity: perByte,
 			Summary: "Returns the XXH3 hash of a string, for use with IFDEQ and IFDNE.", Syntax: "key",
-			Do: Reads(parseKey, getDigest),
+			Do: readsKey(store.TypeString, parseNone, getDigest),
 		},
 	}
 }
@@ -105,10 +105,9 @@ func digestOf(r *store.Reader, e *store.Entry) []byte {
 	return fmt.Appendf(nil, "%0*x", digestDigits, xxh3.Hash(e.Value().Bytes()))
 }
 
-func getDigest(r *store.Reader, key []byte) resp.Value {
-	e, err := findString(r, key)
-	if err != nil || e == nil {
-		return errOr(err, resp.Null)
+func getDigest(r *store.Reader, e *store.Entry, _ none) resp.Value {
+	if e == nil {
+		return resp.Null
 	}
 	return resp.Bulk(digestOf(r, e))
 }

@@ -18,23 +18,23 @@ func counterSpecs() []*Spec {
 		counter(Spec{
 			Name: "incr", Arity: 2, Since: "1.0.0", Syntax: "key",
 			Summary: "Increments the integer stored at a key by 1. A missing key is treated as 0.",
-		}, Writes(parseStep(1), add)),
+		}, writesKey(store.TypeString, parseStep(1), add)),
 		counter(Spec{
 			Name: "decr", Arity: 2, Since: "1.0.0", Syntax: "key",
 			Summary: "Decrements the integer stored at a key by 1. A missing key is treated as 0.",
-		}, Writes(parseStep(-1), add)),
+		}, writesKey(store.TypeString, parseStep(-1), add)),
 		counter(Spec{
 			Name: "incrby", Arity: 3, Since: "1.0.0", Syntax: "key increment",
 			Summary: "Increments the integer stored at a key by the given amount. A missing key is treated as 0.",
-		}, Writes(parseIncrBy, add)),
+		}, writesKey(store.TypeString, parseIncrBy, add)),
 		counter(Spec{
 			Name: "decrby", Arity: 3, Since: "1.0.0", Syntax: "key decrement",
 			Summary: "Decrements the integer stored at a key by the given amount. A missing key is treated as 0.",
-		}, Writes(parseDecrBy, add)),
+		}, writesKey(store.TypeString, parseDecrBy, add)),
 		counter(Spec{
 			Name: "incrbyfloat", Arity: 3, Since: "2.6.0", Syntax: "key number",
 			Summary: "Increments the number stored at a key by a floating-point value. A missing key is treated as 0.",
-		}, Writes(parseAddFloat, addFloat)),
+		}, writesKey(store.TypeString, parseAddFloat, addFloat)),
 	}
 }
 
@@ -61,12 +61,9 @@ func parseDecrBy(args [][]byte) (addOp, error) {
 	return op, err
 }
 
-func add(tx *store.Tx, op addOp) resp.Value {
-	e, err := findString(&tx.Reader, op.key)
-	if err != nil {
-		return resp.Err(err)
-	}
+func add(tx *store.Tx, e *store.Entry, op addOp) resp.Value {
 	var n int64
+	var err error
 	if e != nil {
 		if n, err = resp.ParseInt(e.Value().Bytes()); err != nil {
 			return resp.Err(err)
@@ -99,11 +96,7 @@ func parseAddFloat(args [][]byte) (addFloatOp, error) {
 	return addFloatOp{key: args[1], by: by}, nil
 }
 
-func addFloat(tx *store.Tx, op addFloatOp) resp.Value {
-	e, err := findString(&tx.Reader, op.key)
-	if err != nil {
-		return resp.Err(err)
-	}
+func addFloat(tx *store.Tx, e *store.Entry, op addFloatOp) resp.Value {
 	sum := new(big.Float)
 	if e != nil {
 		var ok bool

@@ -13,7 +13,7 @@ func growSpecs() []*Spec {
 			Name: "append", Arity: 3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: "2.0.0",
 			Complexity: "O(N) in the number of bytes appended, amortized",
 			Summary:    "Appends a value to a string, creating the key if needed.", Syntax: "key value",
-			Do: Writes(parseKeyValue, appendString),
+			Do: writesKey(store.TypeString, parseKeyValue, appendString),
 		},
 		{
 			Name: "setrange", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyUpdate), Since: "2.2.0",
@@ -43,11 +43,7 @@ func parseKeyValue(args [][]byte) (keyValueOp, error) {
 	return keyValueOp{key: args[1], value: args[2]}, nil
 }
 
-func appendString(tx *store.Tx, op keyValueOp) resp.Value {
-	e, err := findString(&tx.Reader, op.key)
-	if err != nil {
-		return resp.Err(err)
-	}
+func appendString(tx *store.Tx, e *store.Entry, op keyValueOp) resp.Value {
 	length := int64(len(op.value))
 	if e != nil {
 		length += int64(e.StringLen())

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
@@ -79,7 +80,7 @@ func (s *Spec) validate() error {
 	switch {
 	case s.Name == "" || len(s.Name) > maxName:
 		return errors.New("name is empty or too long")
-	case s.Name != lowerName(s.Name):
+	case s.Name != strings.ToLower(s.Name):
 		return errors.New("name must be lowercase")
 	case s.Arity == 0:
 		return errors.New("missing arity")
@@ -172,11 +173,6 @@ func fold(buf *[maxName]byte, name []byte) []byte {
 		buf[i] = lower(c)
 	}
 	return buf[:len(name)]
-}
-
-func lowerName(name string) string {
-	var buf [maxName]byte
-	return string(fold(&buf, []byte(name)))
 }
 
 // Accepts reports whether a call may have n arguments, including the name.

@@ -58,11 +58,11 @@ func Command(changes ...*command.Spec) *command.Spec {
 		dryRun,
 		sub("genpass", -2, 0, "[bits]", "Generates a random password.", aclGenPass),
 		sub("getuser", 3, admin, "username", "Returns the ACL rules of a user.", aclGetUser),
-		sub("list", 2, admin, "", "Returns the rules of all users.", aclList),
-		sub("load", 2, admin, "", "Reloads the users from the ACL file.", aclLoad),
+		sub("list", 2, admin, "", "Returns the rules of all users.", eachUser((*acl.User).String)),
+		sub("load", 2, admin, "", "Reloads the users from the ACL file.", useFile(UserFile.Load)),
 		sub("log", -2, admin, "[count | RESET]", "Lists recently denied commands and failed logins.", aclLogCommand),
-		sub("save", 2, admin|command.FlagDurable, "", "Saves the users to the ACL file.", aclSave),
-		sub("users", 2, admin, "", "Returns the names of all users.", aclUsers),
+		sub("save", 2, admin|command.FlagDurable, "", "Saves the users to the ACL file.", useFile(UserFile.Save)),
+		sub("users", 2, admin, "", "Returns the names of all users.", eachUser((*acl.User).Name)),
 		sub("whoami", 2, 0, "", "Returns the connection's authenticated username.", aclWhoAmI),
 	}, changes...)
 	for _, s := range subs {
@@ -103,20 +103,14 @@ func rejectDelUser(c Conn, args [][]byte) resp.Value {
 
 func aclWhoAmI(c Conn, _ [][]byte) resp.Value { return resp.BulkString(c.User()) }
 
-func aclUsers(c Conn, _ [][]byte) resp.Value {
-	return eachUser(c, (*acl.User).Name)
-}
-
-func aclList(c Conn, _ [][]byte) resp.Value {
-	return eachUser(c, (*acl.User).String)
-}
-
-func eachUser(c Conn, text func(*acl.User) string) resp.Value {
-	var list []resp.Value
-	for u := range c.Users().All() {
-		list = append(list, resp.BulkString(text(u)))
+func eachUser(text func(*acl.User) string) func(Conn, [][]byte) resp.Value {
+	return func(c Conn, _ [][]byte) resp.Value {
+		var list []resp.Value
+		for u := range c.Users().All() {
+			list = append(list, resp.BulkString(text(u)))
+		}
+		return resp.Array(list...)
 	}
-	return resp.Array(list...)
 }
 
 func aclGetUser(c Conn, args [][]byte) resp.Value {
@@ -235,15 +229,13 @@ var channelTable = sync.OnceValue(func() *command.Table {
 	return table
 })
 
-func aclLoad(c Conn, _ [][]byte) resp.Value { return useFile(c, UserFile.Load) }
-
-func aclSave(c Conn, _ [][]byte) resp.Value { return useFile(c, UserFile.Save) }
-
-func useFile(c Conn, act func(UserFile, context.Context) error) resp.Value {
-	if c.ACL().File == nil {
-		return resp.Err(resp.ErrNoACLFile)
+func useFile(act func(UserFile, context.Context) error) func(Conn, [][]byte) resp.Value {
+	return func(c Conn, _ [][]byte) resp.Value {
+		if c.ACL().File == nil {
+			return resp.Err(resp.ErrNoACLFile)
+		}
+		return c.RunChange(func(ctx context.Context) error { return act(c.ACL().File, ctx) })
 	}
-	return c.RunChange(func(ctx context.Context) error { return act(c.ACL().File, ctx) })
 }
 
 const defaultACLLogCount = 10

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -17,11 +18,9 @@ func Commands() []*command.Spec { return []*command.Spec{slowLogSpec(), latencyS
 
 func latencyHistory(c Conn, args [][]byte) resp.Value {
 	samples, _ := c.Activity().Latency.History(string(args[2]))
-	list := make([]resp.Value, len(samples))
-	for i, s := range samples {
-		list[i] = resp.Array(resp.Int(s.Second), resp.Int(s.Took.Milliseconds()))
-	}
-	return resp.Array(list...)
+	return resp.ArrayOf(samples, func(s latency.Sample) resp.Value {
+		return resp.Array(resp.Int(s.Second), resp.Int(s.Took.Milliseconds()))
+	})
 }
 
 func latencyLatest(c Conn, _ [][]byte) resp.Value {

@@ -71,10 +71,7 @@ func (a api) failover(_ command.Conn, args [][]byte) resp.Value {
 	case f.force && (f.Timeout == 0 || !f.to):
 		return resp.Err(resp.ErrFailoverForce)
 	}
-	if err := a.cfg.Failover(f.FailoverRequest); err != nil {
-		return resp.Err(err)
-	}
-	return resp.OK
+	return resp.ErrOr(a.cfg.Failover(f.FailoverRequest), resp.OK)
 }
 
 func (a api) failoverSpec() *command.Spec {

@@ -99,13 +99,10 @@ func (v *View) slotsEntry(n *Node, tls bool) resp.Value {
 
 // shards returns the CLUSTER SHARDS reply, which lists both plaintext and TLS ports.
 func (v *View) shards() resp.Value {
-	var nodes []resp.Value
-	for _, n := range v.masterFirst() {
-		nodes = append(nodes, v.shardsEntry(n))
-	}
+	nodes := resp.ArrayOf(v.masterFirst(), v.shardsEntry)
 	return resp.Array(resp.Map(
 		resp.BulkString("slots"), resp.Array(resp.Zero, resp.Int(command.Slots-1)),
-		resp.BulkString("nodes"), resp.Array(nodes...),
+		resp.BulkString("nodes"), nodes,
 	))
 }
 

@@ -295,12 +295,8 @@ func residentBytes() int64 {
 	if err != nil {
 		return 0
 	}
-	fields := strings.Fields(string(b))
-	if len(fields) < 2 {
-		return 0
-	}
-	pages, err := strconv.ParseInt(fields[1], 10, 64)
-	if err != nil {
+	var size, pages int64
+	if _, err := fmt.Sscan(string(b), &size, &pages); err != nil {
 		return 0
 	}
 	return pages * int64(os.Getpagesize())

@@ -79,8 +79,5 @@ func configResetStat(c Conn, _ [][]byte) resp.Value {
 }
 
 func configRewrite(c Conn, _ [][]byte) resp.Value {
-	if err := c.Node().Settings.Rewrite(); err != nil {
-		return resp.Err(err)
-	}
-	return resp.OK
+	return resp.ErrOr(c.Node().Settings.Rewrite(), resp.OK)
 }

@@ -201,10 +201,7 @@ func replicaOf(c Conn, args [][]byte) resp.Value {
 	case joiner == nil:
 		return resp.Err(resp.ErrInternal)
 	case command.IsKeyword(args[1], "NO") && command.IsKeyword(args[2], "ONE"):
-		if err := joiner.Lead(); err != nil {
-			return resp.Err(err)
-		}
-		return resp.OK
+		return resp.ErrOr(joiner.Lead(), resp.OK)
 	}
 	port, err := resp.ParseInt(args[2])
 	if err != nil || port < 0 || port > 65535 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/store"
@@ -81,10 +82,6 @@ func (u *Server) writeFile(to io.Writer, view *store.Frozen, r *Request, seed st
 	return lost, f.Finish()
 }
 
-var kinds = [...]rdb.Kind{
-	store.TypeString: rdb.String, store.TypeHash: rdb.Hash, store.TypeList: rdb.List, store.TypeSet: rdb.Set, store.TypeSortedSet: rdb.SortedSet,
-}
-
 // writeKey writes one key and reports whether its field TTLs were omitted.
 func writeKey(f *rdb.File, rec *store.Record, fieldTTLs bool) (lost bool) {
 	body := rec.Value.Body()
@@ -93,37 +90,11 @@ func writeKey(f *rdb.File, rec *store.Record, fieldTTLs bool) (lost bool) {
 		f.Stream([]byte(rec.Key), rec.ExpireTime, &s)
 		return false
 	}
-	var hash collection.Hash
-	kind, first := kinds[rec.Value.Type()], int64(0)
-	if kind == rdb.Hash {
-		hash = collection.HashOf(body, 0)
-		if first = hash.NextExpiry(); !fieldTTLs {
-			lost, first = first != 0, 0
-		}
+	first := body.NextExpiry()
+	if !fieldTTLs {
+		lost, first = first != 0, 0
 	}
-	f.Key([]byte(rec.Key), rec.ExpireTime, kind, rec.Value.Len(), first)
-	switch kind {
-	case rdb.Hash:
-		for e := range hash.All() {
-			f.Add(&rdb.Element{Name: e.Name, Value: e.Value, ExpireTime: e.ExpireTime})
-		}
-	case rdb.List:
-		list := collection.ListOf(body, 0)
-		for item := range list.From(0) {
-			f.Add(&rdb.Element{Name: item})
-		}
-	case rdb.Set:
-		set := collection.SetOf(body, 0)
-		for name := range set.All() {
-			f.Add(&rdb.Element{Name: name})
-		}
-	case rdb.SortedSet:
-		set := collection.SortedSetOf(body, 0)
-		for m := range set.From(0) {
-			f.Add(&rdb.Element{Name: m.Name, Score: m.Score})
-		}
-	default:
-		f.Add(&rdb.Element{Name: rec.Value.Bytes()})
-	}
+	f.Key([]byte(rec.Key), rec.ExpireTime, command.DumpKind(rec.Value.Type()), rec.Value.Len(), first)
+	command.DumpElements(rec.Value, func(e rdb.Element) { f.Add(&e) })
 	return lost
 }

@@ -106,7 +106,6 @@ type Status struct {
 	ID        string
 	Offset    int64  // offset of the end of the stream
 	Op        uint64 // last store operation that Offset covers; see Request.Since
-	Backlog   int64  // backlog size in bytes
 	Lost      bool   // some field TTLs could not be replicated
 	Followers []Follower
 }
@@ -133,7 +132,7 @@ func (u *Server) Status() (list []Status) {
 			continue
 		}
 		s.mu.Lock()
-		st := Status{FieldTTLs: s.fieldTTLs, ID: s.id, Offset: offset, Op: op, Backlog: s.mu.backlog.end - s.mu.backlog.start(), Lost: s.lost.Load()}
+		st := Status{FieldTTLs: s.fieldTTLs, ID: s.id, Offset: offset, Op: op, Lost: s.lost.Load()}
 		for _, f := range s.mu.followers {
 			st.Followers = append(st.Followers, Follower{
 				Addr: f.addr, Port: f.port, Online: f.online.Load(), Offset: f.acked.Load(), Lag: now - time.Duration(f.lastAck.Load()),
