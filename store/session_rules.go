@@ -266,12 +266,11 @@ func (x *sessionRules) blocks(t *session.Table, key session.Key, v *valueOwner) 
 
 // cap applies rule 4 and reports whether it changed the expire time.
 func (x *sessionRules) cap(t *session.Table, e entry, s *session.Session) bool {
-	st := e.state
-	if st.expireTime = t.Policy.Cap(s.Since, e.expireTime); st.expireTime == e.expireTime || !x.enforcing() {
+	capped := t.Policy.Cap(s.Since, e.expireTime)
+	if capped == e.expireTime || !x.enforcing() {
 		return false
 	}
-	st.version = x.tx.version()
-	x.tx.assign(e, st)
+	x.tx.SetExpireTime(&Entry{entry: e}, capped)
 	return true
 }
 
