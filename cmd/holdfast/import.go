@@ -283,8 +283,8 @@ var retryableCodes = []string{"READONLY", "INDOUBT", "MASTERDOWN", "LOADING", "C
 
 // isRetryable reports whether a retry, possibly on another node, may succeed.
 func isRetryable(err error) bool {
-	replyErr := resp.Error("")
-	if !errors.As(err, &replyErr) {
+	replyErr, ok := errors.AsType[resp.Error](err)
+	if !ok {
 		return true // connection error
 	}
 	code, _, _ := strings.Cut(string(replyErr), " ")

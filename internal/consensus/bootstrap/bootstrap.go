@@ -234,8 +234,7 @@ func (f *Bootstrapper) queryAll(ctx context.Context) (states map[string]state, m
 
 // rejectingCluster returns the cluster ID from an authenticated UnknownNode rejection, or "".
 func rejectingCluster(err error) string {
-	var r *peerconn.RejectedError
-	if errors.As(err, &r) && r.Verdict == peerconn.UnknownNode && r.Authenticated {
+	if r, ok := errors.AsType[*peerconn.RejectedError](err); ok && r.Verdict == peerconn.UnknownNode && r.Authenticated {
 		return r.Cluster
 	}
 	return ""

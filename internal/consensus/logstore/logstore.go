@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	wal "github.com/hashicorp/raft-wal"
+	"github.com/hashicorp/raft-wal/segment"
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
@@ -51,7 +52,7 @@ func openWAL(path string, segmentBytes int, log hclog.Logger) (raftlog.Store, er
 	if missing := files.Unavailable(); missing != "" {
 		log.Warn("WAL is using slower I/O because the kernel, sandbox or file system lacks a feature", "unavailable", missing)
 	}
-	segments, list := newSegments(path, files), &segmentList{}
+	segments, list := &segments{Filer: segment.NewFiler(path, files), dir: path}, &segmentList{}
 	w, err := wal.Open(path, wal.WithLogger(log), wal.WithSegmentSize(segmentBytes),
 		wal.WithSegmentFiler(segments), wal.WithMetaStore(watchedList{list, &segments.failed}))
 	if err != nil {

@@ -69,10 +69,6 @@ func (m watchedList) CommitState(state types.PersistentState) error {
 // copyBytes is the batch size for copying a tail segment.
 const copyBytes = 1 << 20
 
-func newSegments(dir string, files types.VFS) *segments {
-	return &segments{Filer: segment.NewFiler(dir, files), dir: dir}
-}
-
 func (s *segments) copies() string { return filepath.Join(s.dir, raftlog.WALCopyDir) }
 
 // RecoverTail opens the newest segment for appending. If the segment is sealed, RecoverTail

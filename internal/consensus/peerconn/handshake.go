@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"time"
 )
 
@@ -271,15 +272,8 @@ func Fingerprint(secret []byte) string {
 
 // ValidID reports whether id consists of 1 to MaxNodeID letters, digits and the characters "._-".
 func ValidID(id string) bool {
-	if id == "" || len(id) > MaxNodeID {
-		return false
-	}
-	for _, r := range id {
-		if (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && r != '.' && r != '_' && r != '-' {
-			return false
-		}
-	}
-	return true
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+	return id != "" && len(id) <= MaxNodeID && strings.Trim(id, allowed) == ""
 }
 
 // MaxAddr is the maximum length of a node's address in bytes.

@@ -23,12 +23,6 @@ type streamLayer struct {
 
 var _ raft.StreamLayer = (*streamLayer)(nil)
 
-func newStreamLayer(cfg *Config) *streamLayer {
-	s := &streamLayer{cfg: cfg, inbox: make(chan net.Conn)}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
-	return s
-}
-
 // Serve hands an inbound connection to Raft, which then owns it.
 func (t *Transport) Serve(c *peerconn.Conn) {
 	select {

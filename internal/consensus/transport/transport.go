@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -65,7 +66,8 @@ var (
 
 // New starts a transport. Raft closes it at shutdown.
 func New(cfg Config) *Transport {
-	s := newStreamLayer(&cfg)
+	s := &streamLayer{cfg: &cfg, inbox: make(chan net.Conn)}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return &Transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			ServerAddressProvider: byID{},

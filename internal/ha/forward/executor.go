@@ -63,7 +63,8 @@ func (e *Executor) Submit(b *command.Batch) {
 }
 
 func (e *Executor) execute(b *command.Batch) {
-	if slices.ContainsFunc(b.Requests, func(r command.Request) bool { return needsLog(&r) }) {
+	logged := func(c *command.Call) bool { return c.Spec.Do.Route != command.RouteRead }
+	if slices.ContainsFunc(b.Requests, func(r command.Request) bool { return r.Any(logged) }) {
 		e.cfg.Proposer.Submit(b)
 		return
 	}
@@ -92,10 +93,6 @@ func (e *Executor) executeAccepted(b *command.Batch, rejected []error) {
 		b.Complete(i, executed[0].Outcome, executed[0].Reply)
 		executed = executed[1:]
 	}
-}
-
-func needsLog(r *command.Request) bool {
-	return r.Any(func(c *command.Call) bool { return c.Spec.Do.Route != command.RouteRead })
 }
 
 // read serves a read-only batch after confirming leadership.

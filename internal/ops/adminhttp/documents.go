@@ -2,6 +2,7 @@ package adminhttp
 
 import (
 	"bytes"
+	"cmp"
 	_ "embed" // for the layout
 	"fmt"
 	"html"
@@ -39,9 +40,7 @@ var documents = sync.OnceValue(func() map[string]func() ([]byte, error) {
 
 func serveDocument(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("name")
-	if name == "" {
-		name = "README"
-	}
+	name = cmp.Or(name, "README")
 	render := documents()[name]
 	if render == nil {
 		http.NotFound(w, r)
