@@ -28,12 +28,12 @@ func bitSpecs() []*Spec {
 		{
 			Name: "getbit", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.2.0", Complexity: "O(1)",
 			Summary: "Returns the bit at an offset in a string.", Syntax: "key offset",
-			Do: Reads(parseBit, getBit),
+			Do: readsKey(store.TypeString, parseBit, getBit),
 		},
 		{
 			Name: "bitcount", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "2.6.0", Complexity: "O(N) in the number of bytes examined",
 			Summary: "Counts the set bits in a string, optionally within a range.", Syntax: "key [start end [BYTE | BIT]]",
-			Do: Reads(parseBitCount, bitCount),
+			Do: readsKey(store.TypeString, parseBitCount, bitCount),
 		},
 		{
 			Name: "bitpos", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.7", Complexity: "O(N) in the number of bytes examined",
@@ -97,11 +97,8 @@ func putBit(b []byte, i int64, bit byte) {
 	b[i/8] = b[i/8]&^(1<<shift) | bit<<shift
 }
 
-func setBit(tx *store.Tx, op bitOp) resp.Value {
-	old, err := stringAt(&tx.Reader, op.key)
-	if err != nil {
-		return resp.Err(err)
-	}
+func setBit(tx *store.Tx, e *store.Entry, op bitOp) resp.Value {
+	old := stringIn(e)
 	length := max(int64(len(old)), op.offset/8+1)
 	if !fits(tx, length) {
 		return resp.Err(resp.ErrTooBig)
@@ -115,11 +112,8 @@ func setBit(tx *store.Tx, op bitOp) resp.Value {
 	return resp.Int(int64(was))
 }
 
-func getBit(r *store.Reader, op bitOp) resp.Value {
-	b, err := stringAt(r, op.key)
-	if err != nil {
-		return resp.Err(err)
-	}
+func getBit(_ *store.Reader, e *store.Entry, op bitOp) resp.Value {
+	b := stringIn(e)
 	return resp.Int(int64(bitAt(b, op.offset)))
 }
 
@@ -164,11 +158,8 @@ func parseBitCount(args [][]byte) (bitsOp, error) {
 	return op, err
 }
 
-func bitCount(r *store.Reader, op bitsOp) resp.Value {
-	b, err := stringAt(r, op.key)
-	if err != nil {
-		return resp.Err(err)
-	}
+func bitCount(r *store.Reader, e *store.Entry, op bitsOp) resp.Value {
+	b := stringIn(e)
 	from, to := op.bits(b)
 	if from == to || op.reversed() {
 		return resp.Zero

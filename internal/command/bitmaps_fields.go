@@ -22,7 +22,7 @@ func bitFieldSpecs() []*Spec {
 		{
 			Name: "bitfield_ro", Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "6.0.0", Complexity: perField,
 			Summary: "Reads integers of arbitrary bit width from a string.", Syntax: "key [GET encoding offset [GET encoding offset ...]]",
-			Do: Reads(parseBitFieldRO, bitFieldRO),
+			Do: readsKey(store.TypeString, parseBitFieldRO, bitFieldRO),
 		},
 	}
 }
@@ -199,11 +199,8 @@ func (f *bitNumber) next(old int64) (n int64, ok bool) {
 	return low, false
 }
 
-func bitField(tx *store.Tx, op bitFieldOp) resp.Value {
-	old, err := stringAt(&tx.Reader, op.key)
-	if err != nil {
-		return resp.Err(err)
-	}
+func bitField(tx *store.Tx, e *store.Entry, op bitFieldOp) resp.Value {
+	old := stringIn(e)
 	if op.length == 0 {
 		return readFields(&tx.Reader, old, op.fields)
 	}
@@ -255,10 +252,7 @@ func parseBitFieldRO(args [][]byte) (bitFieldOp, error) {
 	return op, err
 }
 
-func bitFieldRO(r *store.Reader, op bitFieldOp) resp.Value {
-	b, err := stringAt(r, op.key)
-	if err != nil {
-		return resp.Err(err)
-	}
+func bitFieldRO(r *store.Reader, e *store.Entry, op bitFieldOp) resp.Value {
+	b := stringIn(e)
 	return readFields(r, b, op.fields)
 }

@@ -117,10 +117,15 @@ func findString(r *store.Reader, key []byte) (*store.Entry, error) {
 // stringAt returns the string at key, or nil if the key does not exist.
 func stringAt(r *store.Reader, key []byte) ([]byte, error) {
 	e, err := findString(r, key)
-	if err != nil || e == nil {
-		return nil, err
+	return stringIn(e), err
+}
+
+// stringIn returns the string in e, or nil if e is nil.
+func stringIn(e *store.Entry) []byte {
+	if e == nil {
+		return nil
 	}
-	return e.Value().Bytes(), nil
+	return e.Value().Bytes()
 }
 
 // bulk returns the string in e as a reply, or null if e is nil.

@@ -17,7 +17,7 @@ func StringSpecs() []*Spec {
 
 func stringReads() []*Spec {
 	const perByte = "O(N) in the number of bytes returned"
-	part := Reads(parseRange, getRange)
+	part := readsKey(store.TypeString, parseRange, getRange)
 	return []*Spec{
 		{
 			Name: "get", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(1)",
@@ -100,11 +100,8 @@ func (op *rangeOp) resolve(n int64) (from, to int64) {
 // treat such a range as empty, even if the resolve method would clamp it to the first byte.
 func (op *rangeOp) reversed() bool { return op.start < 0 && op.end < 0 && op.start > op.end }
 
-func getRange(r *store.Reader, op rangeOp) resp.Value {
-	b, err := stringAt(r, op.key)
-	if err != nil {
-		return resp.Err(err)
-	}
+func getRange(_ *store.Reader, e *store.Entry, op rangeOp) resp.Value {
+	b := stringIn(e)
 	if op.reversed() {
 		return emptyBulk
 	}

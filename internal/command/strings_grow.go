@@ -87,10 +87,10 @@ func parseSetRange(args [][]byte) (setRangeOp, error) {
 // heavy.
 const heavyOffset = 1 << 20
 
-// paddingWrites is like Writes, but for a command that may pad a string with zeros. The offset
+// paddingWrites is like writesKey, but for a command that may pad a string with zeros. The offset
 // callback returns the padded length.
-func paddingWrites[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value, offset func(op T) int64) Handler {
-	h := Writes(parse, apply)
+func paddingWrites[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx, e *store.Entry, op T) resp.Value, offset func(op T) int64) Handler {
+	h := writesKey(store.TypeString, parse, apply)
 	h.Heavy = func(args [][]byte) bool {
 		op, err := parse(args)
 		return err == nil && offset(op) > heavyOffset
@@ -98,11 +98,8 @@ func paddingWrites[T any](parse func(args [][]byte) (T, error), apply func(tx *s
 	return h
 }
 
-func setRange(tx *store.Tx, op setRangeOp) resp.Value {
-	old, err := stringAt(&tx.Reader, op.key)
-	if err != nil {
-		return resp.Err(err)
-	}
+func setRange(tx *store.Tx, e *store.Entry, op setRangeOp) resp.Value {
+	old := stringIn(e)
 	if len(op.value) == 0 {
 		return resp.Int(int64(len(old)))
 	}
