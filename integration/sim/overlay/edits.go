@@ -47,8 +47,8 @@ var processes = []edit{
 	after("runtime/time.go", "\tseq := t.seq", "; if sim.processes[t.simProcess].state == SimKilled { t.period = 0 }"),
 }
 
-// determinism removes the remaining influence of real time, real entropy, resource limits and the
-// garbage collector.
+// determinism removes the remaining influence of real time, real entropy, resource limits, the user
+// ID and the garbage collector.
 var determinism = []edit{
 	replace("runtime/rand.go", "globalRand.state.Init(*seed)", "clear(seed[:]); $0"),
 	after("runtime/rand.go", "func rand() uint64 {", "return simRand();"),
@@ -62,6 +62,7 @@ var determinism = []edit{
 	after("sync/pool.go", "func poolCleanup() {", "return;"),
 	after("crypto/internal/sysrand/rand.go", "func Read(b []byte) {", "simRandomBytes(b); return;"),
 	after("syscall/syscall_linux.go", "func Getrlimit(resource int, rlim *Rlimit) (err error) {", "*rlim = Rlimit{1 << 16, 1 << 16}; return;"),
+	after(generatedCalls, "func Geteuid() (euid int) {", "return 1000;"),
 	{"internal/runtime/maps/map.go", "typ.Hasher(", "simHasher(typ)(", true},
 	{"internal/runtime/maps/table.go", "typ.Hasher(", "simHasher(typ)(", true},
 	{"internal/runtime/maps/runtime.go", "typ.Hasher(", "simHasher(typ)(", true},
