@@ -414,8 +414,9 @@ func TestDelayedTimeoutNowWinsNoPeerVotes(t *testing.T) {
 		for range 20 { // repeat, because TimeoutNow has no effect on a candidate
 			l := c.awaitLease()
 			target, other := c.others(l)[0], c.others(l)[1]
-			c.eventually("the target is in contact", func() bool {
-				return target.node.SinceContact() < testElection || !l.node.View().IsLeader
+			c.eventually("the target follows the leader", func() bool {
+				follows := target.node.SinceContact() < testElection && target.node.View().Local.State == "Follower"
+				return follows || !l.node.View().IsLeader
 			})
 			c.wires.isolate(target.id, l.id)
 			c.eventually("the target has lost contact", func() bool {
