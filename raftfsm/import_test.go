@@ -236,7 +236,7 @@ func TestImportRejectsCommandsAboveClusterLevel(t *testing.T) {
 	}
 }
 
-// A fenced cluster rejects all client writes, including scripts and transactions. An primacy
+// A fenced cluster rejects all client writes, including scripts and transactions. A primacy
 // change that is based on a stale version has no effect, and snapshots preserve the state (P1, P6).
 func TestFenceRejectsClientWrites(t *testing.T) {
 	r := newImportRig(t)

@@ -21,7 +21,7 @@ type sourceServer struct {
 }
 
 // sourceServers returns one binary for each version of redis-server or valkey-server on the PATH.
-// Short runs use only the first.
+// Without HOLDFAST_FULL, it returns only the first.
 func sourceServers(t testing.TB) (list []sourceServer) {
 	t.Helper()
 	for _, b := range testkit.RedisBinaries() {

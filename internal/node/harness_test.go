@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 // package full.
 var onDisk = Extensions{LogDriver: logstore.Driver{}}
 
-// smallFiles keeps a node from allocating 160 MiB at startup, which takes long on a tmpfs.
+// smallFiles keeps a node from allocating 160 MiB at startup, which is slow on a tmpfs.
 func smallFiles(c *raftnode.Config) { c.Log.SegmentBytes, c.Space.Reserve = 4<<20, 0 }
 
 // member is an in-process node run by a test.

@@ -8,7 +8,7 @@ import (
 // Full reports whether tests run at full length (HOLDFAST_FULL=1), as in "make test-full".
 func Full() bool { return os.Getenv("HOLDFAST_FULL") != "" }
 
-// SkipIfShort leaves the test out of "make test", which passes -short. Use it for a test that is
+// SkipIfShort excludes the test from "make test", which passes -short. Use it for a test that is
 // slow or that needs more than Redis, if a short test covers the same capability.
 func SkipIfShort(tb testing.TB) {
 	tb.Helper()

@@ -1,4 +1,4 @@
-// Package backfill fetches entries that predate the local log from peers.
+// Package backfill fetches from peers the entries that predate the local log.
 package backfill
 
 import (

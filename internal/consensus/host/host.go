@@ -1,4 +1,4 @@
-// Package host holds the state that all components of a Raft node share. That is the node's
+// Package host holds the state that all components of a Raft node share: the node's
 // identity, timeouts, lifetime and Raft role.
 package host
 

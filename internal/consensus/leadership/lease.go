@@ -97,7 +97,7 @@ func (l *Lease) recordAck(p *roster.Peer, term uint64, sent timestamp) {
 }
 
 // renew recomputes the lease. The lease starts at the latest time t such that a quorum has
-// Acknowledged appends sent at or after t. At least one peer must have acknowledged an append.
+// acknowledged appends sent at or after t. At least one peer must have acknowledged an append.
 func (l *Lease) renew(q *roster.Quorum, others []*roster.Peer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

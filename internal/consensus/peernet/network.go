@@ -1,5 +1,5 @@
-// Package peernet connects a node to the members of its cluster. It decides which of the
-// connections that package peerconn has authenticated to admit.
+// Package peernet connects a node to the members of its cluster. It decides whether to admit a
+// connection once package peerconn has authenticated it.
 package peernet
 
 import (

@@ -88,7 +88,7 @@ func (w *wires) pass(r route, done <-chan struct{}) bool {
 	}
 }
 
-// freeAddr returns an address that nothing listens at.
+// freeAddr returns an address that nothing listens on.
 func (w *wires) freeAddr() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -104,7 +104,7 @@ func (p *Peer) AdvertisedAddr() string {
 }
 
 // RecordHello records an authenticated hello. It records nothing and returns false if another
-// Process with the same ID was seen within maxAge.
+// process with the same ID was seen within maxAge.
 func (p *Peer) RecordHello(h *peerconn.Hello, now, maxAge time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

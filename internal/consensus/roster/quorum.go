@@ -59,7 +59,7 @@ func (q *Quorum) with(s Configuration, commit uint64) *Quorum {
 }
 
 // newConfiguration converts a Raft configuration to a Configuration. The mask is set later, when
-// the roster adopts the set.
+// the roster adopts the configuration.
 func newConfiguration(index uint64, c *raft.Configuration) Configuration {
 	s := Configuration{Index: index, Members: membersOf(c)}
 	for _, m := range s.Members {

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Config holds what the ACL command uses of a server.
+// Config holds the parts of a server that the ACL command uses.
 type Config struct {
 	Table *command.Table
 	Log   *Log

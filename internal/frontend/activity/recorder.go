@@ -18,7 +18,7 @@ type Client interface {
 
 // Recorder reports one client's commands to a Registry. It is not safe for concurrent use.
 type Recorder struct {
-	// SlowThreshold is the duration from which a command must be passed to RecordSlow.
+	// SlowThreshold is the duration at or above which a command must be passed to RecordSlow.
 	SlowThreshold time.Duration
 
 	registry *Registry

@@ -28,7 +28,7 @@ type infoSection struct {
 	write func(r *report)
 }
 
-// report is an INFO reply in the making.
+// report is an INFO reply under construction.
 type report struct {
 	c    Conn
 	src  *Reporter

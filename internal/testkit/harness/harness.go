@@ -27,9 +27,9 @@ const StableTimeout = 2 * time.Second
 // StableFlags returns the flags for a node of a stable cluster.
 func StableFlags() []string { return []string{"--election-timeout", StableTimeout.String()} }
 
-// StartStableCluster is like testkit.StartCluster, but the election timeout is so long that a busy machine
-// causes no election. In exchange, startup, a node restart and an unplanned failover each take a
-// few seconds, so the test should run in parallel with others.
+// StartStableCluster is like testkit.StartCluster, but the election timeout is so long that a busy
+// machine causes no election. In exchange, startup, a node restart and an unplanned failover each
+// take a few seconds, so the test should run in parallel with others.
 func StartStableCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
 	t.Helper()
 	if opts.Size != 1 { // a single node is stable anyway
