@@ -79,7 +79,7 @@ linters:
       enable-all: true
       disable: [fieldalignment, shadow]
     thelper:
-      tb: {name: false, begin: false} # the callback of testkit.Retry takes a TB named t and is not a helper
+      tb: {name: false, begin: false} # a TB is often named t, and callbacks are not helpers
     revive:
       rules:
         - {name: exported}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs what a group of tests needs and the machine lacks: tools/install.sh GROUP...
+# Installs the missing dependencies of a group of tests: tools/install.sh GROUP...
 #
 # Self-contained programs are unpacked into the user's cache directory, where the tests find them.
 # Only interpreters and their libraries are installed system-wide, which requires root or sudo. No
