@@ -108,6 +108,8 @@ linters:
       - {path: 'integration/internal/|internal/testkit/(deployment|differential|harness|partition|workload)/', linters: [errcheck, gosec]}
       - {path: integration/sim/, linters: [gosec]} # needs no secure random numbers, and its paths are trusted
       - {path: _test\.go, linters: [forbidigo], text: 'clock|panic|logger'}
+      # The function passed to simulate is the body of a test, not a helper.
+      - {path: raftnode/.*_test\.go, linters: [thelper], source: 'simulate\(t, func'}
       # Tests with real processes measure real time and poll with a deadline.
       - {path: '(integration|internal/testkit)/', linters: [forbidigo], text: 'clock|condition|logger'}
       # The testkit functions that they call use timeouts instead of contexts.

@@ -23,8 +23,8 @@ import (
 //     committed the removal. The leader then adds the node as a nonvoter and sends it the cluster
 //     ID and the current term. Only then does the node start Raft.
 //   - The node asks to be promoted. The leader agrees once the node has caught up (see
-//     package reconfig) and reached StageFormed. From then on, the node refuses to start if its Raft
-//     files are missing.
+//     package reconfig) and reached StageFormed. From then on, the node refuses to start if its
+//     Raft files are missing.
 //   - If a peer rejects a node as unknown, the node asks the leader whether it is still a member,
 //     and stops if it is not.
 

@@ -323,10 +323,10 @@ func TestLeaveResumesAfterAnyStep(t *testing.T) {
 // P1, P3: if an initial master is killed at any step while bootstrapping with a second node, it
 // resumes the bootstrap with the same node.
 func TestBootstrapResumesAfterAnyStep(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("restarts a node from many crash states")
 	}
-	t.Parallel()
 	hasIdentity := func(m *member, substr string) func() bool {
 		return func() bool {
 			text, _ := os.ReadFile(filepath.Join(m.cfg.Dir, "node.json")) // may not exist yet

@@ -20,11 +20,11 @@ import (
 const plainText = "round"
 
 // mustKey writes a key file and returns its path.
-func mustKey(t testing.TB, key string) (path string) {
-	t.Helper()
-	path = filepath.Join(t.TempDir(), "key")
+func mustKey(tb testing.TB, key string) (path string) {
+	tb.Helper()
+	path = filepath.Join(tb.TempDir(), "key")
 	if err := os.WriteFile(path, []byte(strings.Repeat(key, 32)), 0o600); err != nil {
-		t.Fatal(err)
+		tb.Fatal(err)
 	}
 	return path
 }
@@ -73,10 +73,10 @@ func restartEncrypted(o childTask, dir string) error {
 // P1: if "holdfast rekey" is killed at any step, the node either starts with the new key or tells
 // the operator to rerun the command. Afterward, no file contains plaintext.
 func TestRekeySurvivesKillAtAnyStep(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("restarts a node from many crash states")
 	}
-	t.Parallel()
 	for _, store := range []string{raftnode.LogStoreWAL, raftnode.LogStoreBolt} {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()

@@ -26,8 +26,12 @@ func (f blockedFSM) Apply(*raft.Log) any {
 // the goroutines that wait for them do not leak.
 func TestNodeResolvesFuturesWhenItStops(t *testing.T) {
 	t.Parallel()
-	t.Run("ephemeral", func(t *testing.T) { testFuturesAreResolved(t, Config{Ephemeral: true}) })
+	t.Run("ephemeral", func(t *testing.T) {
+		t.Parallel()
+		testFuturesAreResolved(t, Config{Ephemeral: true})
+	})
 	t.Run("durable", func(t *testing.T) {
+		t.Parallel()
 		testFuturesAreResolved(t, Config{Dir: t.TempDir(), Log: LogConfig{Driver: logstore.Driver{}}})
 	})
 }
