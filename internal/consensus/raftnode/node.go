@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/internal/consensus/backfill"
 	"github.com/holdfast/holdfast/internal/consensus/bootstrap"
 	"github.com/holdfast/holdfast/internal/consensus/compaction"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
@@ -44,7 +43,7 @@ type Node struct {
 	roster   *roster.Roster
 	net      *peernet.Network
 	prober   *probe.Prober
-	backfill *backfill.Reader
+	backfill backfill
 
 	confirm *leadership.Confirmer
 	lease   *leadership.Lease
@@ -119,7 +118,6 @@ func (n *Node) open() (err error) {
 		Advertise: cfg.advertisedAddr(), Dial: cfg.Dial, TLS: cfg.TLS, Gossip: cfg.Gossip, AddrLearned: cfg.Observe.AddrLearned,
 	})
 	n.prober = probe.New(h, n.roster, n.net)
-	n.backfill = backfill.New(h, store.Logs, n.roster, n.net)
 	n.confirm = leadership.NewConfirmer(h, n.roster, n.prober, cfg.Observe.Round)
 	n.lease = leadership.NewLease(h, n.roster, n.net, cfg.Lease)
 	n.delivery = transport.NewDelivery(h, n.roster)
@@ -150,7 +148,7 @@ func (n *Node) registerHandlers() error {
 		handle(peernet.KindRaft, func(c *peerconn.Conn) { n.trans.Serve(c) }),
 		handle(peernet.KindProbe, func(c *peerconn.Conn) { n.prober.Serve(c, n.views.report) }),
 		handle(peernet.KindSecret, n.rotation.Serve),
-		handle(peernet.KindEntries, n.backfill.Serve),
+		handle(peernet.KindEntries, n.serveEntries),
 	)
 }
 

@@ -156,7 +156,7 @@ func TestOlderSnapshotsReplaceCorruptOnes(t *testing.T) {
 			return list // in log order, because all indexes have two digits
 		}
 		ready()
-		if reach, known := m.node.RecoveryHorizon(); reach != 7 || !known {
+		if reach, known := m.node.Compactor().Horizon(); reach != 7 || !known {
 			t.Errorf("recovery horizon = %v, %v", reach, known)
 		}
 		for i := range 3 {

@@ -284,7 +284,7 @@ func (m *Monitor) selfStatus() *response {
 		ahead := (clock.WallMinusBoot(m.cfg.Clock) - m.cfg.FSM.ClusterClock()).Milliseconds()
 		s.Node.Health.Clock = &ahead
 	}
-	if reach, known := m.cfg.Raft.RecoveryHorizon(); known {
+	if reach, known := m.cfg.Raft.Compactor().Horizon(); known {
 		window := max(0, m.cfg.FSM.Time()-reach)
 		s.Node.Health.Restorable = &window
 	}
