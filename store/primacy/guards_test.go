@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // Model configurations, as patterns for go test -run.
@@ -82,6 +84,7 @@ var guards = []struct {
 // The model check finds a counterexample if any one guard is removed. Each mutant is built with an
 // overlay, so the source files are never modified.
 func TestRemovingAGuardViolatesAnInvariant(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	for _, g := range guards {
 		t.Run(g.name, func(t *testing.T) {
