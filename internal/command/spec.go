@@ -6,8 +6,6 @@
 package command
 
 import (
-	"slices"
-
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/script"
@@ -298,65 +296,3 @@ func (s *Spec) FullName() string {
 
 // Has reports whether all of the given flags are set.
 func (s *Spec) Has(f Flags) bool { return s.Flags&f == f }
-
-// Common flag combinations of local commands.
-const (
-	FlagsAnytime = FlagLoading | FlagStale // allowed regardless of the state of the node's data
-	FlagsAdmin   = FlagAdmin | FlagNoScript | FlagsAnytime
-)
-
-// LocalSpec returns the spec of an O(1) RouteLocal command in the group "server". The handler sees
-// the connection as a C, which the server's Conn must therefore be or implement.
-func LocalSpec[C any](name string, arity int, flags Flags, since string, do func(C, [][]byte) resp.Value) *Spec {
-	return &Spec{
-		Name: name, Arity: arity, Flags: flags, Since: since, Group: "server", Complexity: "O(1)",
-		Do: Locally(func(c Conn, args [][]byte) resp.Value { return do(c.(C), args) }),
-	}
-}
-
-// ContainerSpec returns the spec of a command that consists of the given subcommands and a HELP
-// subcommand, which Redis introduced in helpSince. It belongs to the group of its first subcommand.
-func ContainerSpec(name, since, helpSince, summary string, sub ...*Spec) *Spec {
-	s := &Spec{Name: name, Arity: -2, Group: sub[0].Group, Since: since, Complexity: "Depends on subcommand.", Summary: summary}
-	s.Sub = append(slices.Clip(sub), HelpSpec(s, helpSince))
-	return s
-}
-
-// WithDocs sets the syntax and summary of s, and returns s.
-func (s *Spec) WithDocs(syntax, summary string) *Spec {
-	s.Syntax, s.Summary = syntax, summary
-	return s
-}
-
-// argumentWork is the cost of an argument, excluding its bytes.
-const argumentWork = 8
-
-// copyWork returns the cost of copying, hashing or comparing n bytes.
-func copyWork(n int) int64 { return int64(n) / 2 }
-
-// Work returns a call's minimum cost in store.Meter units. The cost depends on the number and size
-// of the arguments and on the number of keys. The handler may charge more while it runs.
-func (s *Spec) Work(args [][]byte) int64 {
-	bytes := 0
-	for _, arg := range args {
-		bytes += len(arg)
-	}
-	return argumentWork*int64(len(args)) + int64(bytes) + s.keyWork(args)
-}
-
-// keyWork returns the cost of a call's keys. A call without keys is charged as if it had one key.
-func (s *Spec) keyWork(args [][]byte) int64 {
-	keys, cost := 0, int64(store.KeyWork)
-	if s.Do.Route == RouteRead || len(s.Keys) > 0 && s.Keys[0].Flags&KeyRM != 0 {
-		cost = store.LookupWork
-	}
-	if len(s.Keys) == 1 && s.Keys[0].Last == 0 && s.Keys[0].KeyNum == 0 {
-		return cost // fast path for single-key commands
-	}
-	for i := range s.Keys {
-		if first, last, step := s.Keys[i].span(args); last >= first {
-			keys += (last-first)/step + 1
-		}
-	}
-	return cost * int64(max(keys, 1))
-}

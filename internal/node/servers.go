@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -200,47 +199,4 @@ func (s *servers) newMonitor(handovers *failover.Handovers) *monitor.Monitor {
 		Certs: &s.certs, Saves: s.snapshots.Status, FailedHandshakes: s.sockets.failedHandshakes,
 		Data: s.data, Sentinel: s.sentinel, Handovers: handovers,
 	})
-}
-
-// forwardKind identifies the peer connections on which nodes forward commands. A new wire format
-// needs a new kind, so that older nodes reject the connection.
-const forwardKind = "forward1"
-
-// openRelay builds the relay, which forwards commands from this node's data port to the master, and
-// the server for commands that other nodes forward to this one.
-func (r *replica) openRelay(later *Node) (*forward.Relay, error) {
-	executor := forward.NewExecutor(forward.ExecutorConfig{
-		FSM: r.fsm, Proposer: r.proposer, Timeouts: &r.scripts.Timeouts, Log: r.log,
-		Confirm: r.raft.Confirm, Role: r.roles.Role, ServingTerm: r.roles.ServingTerm,
-		NoMemory: r.memory.Refusal, Denied: later.deniedInScript,
-	})
-	relay := forward.NewRelay(forward.RelayConfig{
-		Self:        r.settings.Config().NodeID,
-		Submit:      r.proposer.Submit,
-		Expire:      r.proposer.Expire,
-		Confirm:     r.raft.Confirm,
-		Acked:       r.replication.CountAcked,
-		Versions:    executor.Versions,
-		Applied:     r.fsm.WaitApplied,
-		Master:      later.masterID,
-		HandingOver: r.roles.HandingOver,
-		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return r.raft.Dial(ctx, id, forwardKind) },
-		DialTimeout: r.masterTimeout(),
-		Timeouts:    &r.scripts.Timeouts,
-	})
-	server := forward.NewServer(forward.Config{
-		Master:       executor,
-		Table:        r.table,
-		Databases:    func() int { return r.settings.Config().Databases },
-		RepliedIndex: r.fsm.RepliedIndex,
-		Acked:        r.replication.CountAcked,
-		Conceal:      r.raft.Conceal,
-		HoldAnswers:  r.roles.HoldAnswers,
-		HandOver:     func(to string) error { return later.handovers.Request(to, r.commitTimeout()) },
-		Execute:      later.serveRequest,
-		Disconnected: later.endWaitsOf,
-		Log:          r.log,
-		Timeouts:     &r.scripts.Timeouts,
-	})
-	return relay, r.raft.Handle(forwardKind, server.Serve)
 }

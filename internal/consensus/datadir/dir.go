@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -357,60 +356,6 @@ func (o *Options) checkSecret(id *Identity) error {
 	case o.Secret != "" || o.Password != "":
 	case o.listed() || o.Join || o.Discover || o.Together || len(id.Peers) > 1:
 		return errNoSecret
-	}
-	return nil
-}
-
-// OpenMemory is like Open, but returns an empty Dir that keeps everything in memory and accesses no
-// file. opts.Dir and opts.Password are ignored, and opts.Space must be zero. onStable must not be
-// nil.
-func OpenMemory(opts *Options, log *raftlog.Config, onStable func(*raftlog.Stable) error) (*Dir, error) {
-	s := newDir(opts)
-	s.identity.Store(&Identity{NodeID: opts.NodeID, Stage: StageEmpty})
-	s.Secrets = &Keyring{opts: opts, log: s.log, store: s}
-	var secrets SecretSet
-	if opts.Secret != "" {
-		secrets = SecretSet{Format: secretFormat, Secrets: [][]byte{[]byte(opts.Secret)}}
-	}
-	s.Secrets.activate(secrets)
-	s.Disk, s.Stable, s.Snapshots = raftlog.MemoryStore(), raftlog.MemoryStable(), raftlog.MemorySnapshots()
-	s.Logs = raftlog.New(s.Disk, *log)
-	return s, onStable(s.Stable)
-}
-
-// Leave resets a stopped node's data directory so that the node can join another cluster. The node
-// must be its cluster's only member, and that cluster's data is lost. If Leave is interrupted, the
-// node completes it at the next start.
-func Leave(path string) error {
-	d, err := openDirectory(path)
-	if err != nil {
-		return err
-	}
-	id, err := d.loadIdentity()
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		err = nil
-	case err != nil:
-	case id.Stage != StageEmpty && (id.JoinIndex > 0 || len(id.Peers) > 1):
-		err = errors.New("the node belongs to a cluster with other members")
-	default:
-		err = d.writeIdentity(Identity{Format: formatVersion, NodeID: id.NodeID, Stage: StageEmpty, LogStore: id.LogStore, Left: true})
-		if err == nil {
-			err = d.clear()
-		}
-	}
-	return errors.Join(err, d.release())
-}
-
-// clear removes all cluster state. The identity, which carries the Left marker, is removed last.
-func (d *directory) clear() error {
-	for _, name := range []string{raftDir, secretFile, identityFile} {
-		if err := os.RemoveAll(filepath.Join(d.path, name)); err != nil {
-			return err
-		}
-		if err := durable.Sync(d.path); err != nil {
-			return err
-		}
 	}
 	return nil
 }

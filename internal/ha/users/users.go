@@ -5,7 +5,6 @@
 package users
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -314,102 +313,4 @@ func (u *Manager) Save(context.Context) error {
 	}
 	u.Saved(now)
 	return nil
-}
-
-// Login is a user name and password for the data port. An empty User means the default user.
-type Login struct{ User, Password string }
-
-// FindLogin returns the login with which an administration tool can authenticate to the node that c
-// configures. If name is not empty, it is the login of that user. Otherwise it is the login of the
-// default user or, if that user is disabled or restricted, of the first enabled user that has +@all
-// and a cleartext password. The password is empty if c does not contain it in cleartext.
-func FindLogin(c *config.Config, name string) (Login, error) {
-	lines, err := ruleLines(c.Users, c.ACLFile)
-	if err != nil {
-		return Login{User: name}, err
-	}
-	if !slices.ContainsFunc(lines, func(line []string) bool { return line[0] == "default" }) {
-		if name == "" || name == "default" {
-			return Login{name, c.RequirePass}, nil
-		}
-	}
-	found := Login{User: name}
-	for _, line := range lines {
-		u, err := acl.ParseLine(append([]string{"user"}, line...), false)
-		if err != nil {
-			continue // the node reports invalid rules
-		}
-		password := cleartextPassword(u, line[1:])
-		admin := name == "" && u.Enabled() && u.Selectors()[0].Commands == "+@all"
-		switch {
-		case u.Name() == name, admin && u.Name() == "default":
-			return Login{name, password}, nil
-		case admin && password != "" && found.User == "":
-			found = Login{u.Name(), password}
-		}
-	}
-	return found, nil
-}
-
-// cleartextPassword returns the first password in rules that u accepts, or "" if there is none.
-func cleartextPassword(u *acl.User, rules []string) string {
-	for _, rule := range rules {
-		if password, ok := strings.CutPrefix(rule, ">"); ok && u.Accepts(acl.Hash(password)) {
-			return password
-		}
-	}
-	return ""
-}
-
-// SavedPolicies records that this node's configuration now defines the given session policies.
-func (u *Manager) SavedPolicies(list session.Policies) { u.policies.Store(&list) }
-
-// missingPolicies returns the configured policies that have never existed in the cluster.
-func (u *Manager) missingPolicies(shared *store.SharedRecords) session.Policies {
-	return slices.DeleteFunc(slices.Clone(*u.policies.Load()), func(p *session.Policy) bool {
-		_, known := shared.Get(store.SharedID{Kind: store.SharedPolicy, Name: p.Name})
-		return known
-	})
-}
-
-// MismatchedPolicies returns the names of the configured session policies that the cluster has
-// changed, deleted or rejected.
-func (u *Manager) MismatchedPolicies() []string {
-	if u.unseeded() {
-		return nil
-	}
-	return difference(*u.policies.Load(), u.cfg.Store.Policies())
-}
-
-// UnsavedPolicies returns the names of the cluster's session policies that this node's
-// configuration lacks or defines differently.
-func (u *Manager) UnsavedPolicies() []string {
-	return difference(u.cfg.Store.Policies(), *u.policies.Load())
-}
-
-// difference returns the names of the policies in a that b does not have with the same settings.
-func difference(a, b session.Policies) (names []string) {
-	for _, p := range a {
-		if other := b.Find(p.Name); other == nil || other.Encode() != p.Encode() {
-			names = append(names, p.Name)
-		}
-	}
-	return names
-}
-
-var errNoRoom = errors.New("the cluster lacks the policy's database or has too many users")
-
-// logMismatchedPolicies must be called after the missing policies were submitted to the cluster.
-func (u *Manager) logMismatchedPolicies() {
-	rejected := u.missingPolicies(u.shared())
-	for _, name := range u.MismatchedPolicies() {
-		if p := rejected.Find(name); p != nil {
-			_, err := u.cfg.Store.Policies().With(p)
-			u.cfg.Log.Error("the cluster rejected a locally configured session policy; "+
-				"resolve the conflict and run SESSION POLICY SET, or remove the directive", "policy", name, "err", cmp.Or(err, errNoRoom))
-			continue
-		}
-		u.cfg.Log.Warn("a locally configured session policy was changed or deleted in the cluster, which takes precedence; "+
-			"run CONFIG REWRITE to update the config file, or SESSION POLICY SET to update the cluster", "policy", name)
-	}
 }

@@ -42,7 +42,7 @@ func TestPagesAreSelfContained(t *testing.T) {
 			}
 		}
 	}
-	for _, path := range []string{"/docs/nothing", "/docs/guides", "/assets/", "/assets/%2e%2e/adminhttp.go"} {
+	for _, path := range []string{"/docs/nothing", "/docs/guides", "/assets/", "/assets/%2e%2e/page.go"} {
 		if w := get(cfg, http.MethodGet, path); w.Code != http.StatusNotFound {
 			t.Errorf("%s: status %d", path, w.Code)
 		}

@@ -3,7 +3,6 @@ package durable
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -254,65 +253,4 @@ func Reserve(path string, size int64) error {
 // IsDiskFull reports whether err means that the disk is out of space, inodes or quota.
 func IsDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-}
-
-// UpdateFile rewrites a file by applying the change function to its contents. It follows symbolic
-// links and skips the write if nothing changed.
-func UpdateFile(path string, change func(contents []byte) []byte) error {
-	path, err := filepath.EvalSymlinks(path)
-	if err != nil {
-		return err
-	}
-	old, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
-	contents := change(old)
-	if string(contents) == string(old) {
-		return nil
-	}
-	err = RewriteFile(path, contents)
-	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
-		dir := filepath.Dir(path)
-		return fmt.Errorf("replacing the file requires write access to directory %s: %w", dir, err)
-	}
-	return err
-}
-
-// Modes of access(2).
-const (
-	mayWrite  = 2
-	maySearch = 1
-)
-
-// CheckDir verifies that this process could create files in dir or, if dir is missing, that it
-// could create dir. It does not modify the file system.
-func CheckDir(dir string) error {
-	err := syscall.Access(dir+"/", mayWrite|maySearch)
-	if parent := filepath.Dir(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {
-		return CheckDir(parent)
-	}
-	return accessError(dir, err)
-}
-
-// CheckFile verifies that this process could write to path, or create it in an existing directory.
-// It does not modify the file system.
-func CheckFile(path string) error {
-	switch info, err := os.Stat(path); {
-	case errors.Is(err, fs.ErrNotExist):
-		dir := filepath.Dir(path)
-		return accessError(dir, syscall.Access(dir, mayWrite|maySearch))
-	case err != nil:
-		return err
-	case info.IsDir():
-		return accessError(path, syscall.EISDIR)
-	}
-	return accessError(path, syscall.Access(path, mayWrite))
-}
-
-func accessError(path string, err error) error {
-	if err == nil {
-		return nil
-	}
-	return &fs.PathError{Op: "write to", Path: path, Err: err}
 }
