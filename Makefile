@@ -68,8 +68,8 @@ test: install-base ## test every capability once; needs no root (10 minutes)
 ci: lint test race libraries ## run what every change must pass (25 minutes)
 
 # The other packages are single-threaded.
-CONCURRENT := . ./cmd/... ./holdfasttest ./raftfsm ./respserver ./sentinelapi ./store ./internal/node/... ./internal/redis/pubsub \
-	$(addprefix ./internal/,$(addsuffix /...,consensus frontend ha migrate ops security sys))
+CONCURRENT := . ./cmd/... ./holdfasttest ./raftfsm ./respserver ./sentinelapi ./store ./internal/redis/pubsub \
+	$(addprefix ./internal/,$(addsuffix /...,config consensus frontend ha migrate node ops security sys))
 
 race: install-base ## run the tests of concurrent packages with the race detector
 	CGO_ENABLED=1 $(TEST) -short -race $(CONCURRENT)
@@ -90,7 +90,7 @@ full-unit: install-base install-libraries install-oracles
 	$(FULL) ./...
 
 full-builds: install-base
-	$(TEST) -short -tags faults,level2,poison -run 'Fault|Level|Model' ./raftfsm ./store ./internal/consensus/...
+	$(TEST) -short -tags faults,level2,poison -run 'Fault|Flip|Level|Model' ./raftfsm ./store ./internal/consensus/...
 	$(TEST) -short -tags portable . ./cmd/... ./respserver ./internal/consensus/... ./internal/frontend/... ./internal/sys/...
 	$(GO) vet -pgo=off -tags faults,level2 work
 	GOOS=darwin GOARCH=arm64 $(GO) vet -pgo=off work

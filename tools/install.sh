@@ -39,7 +39,9 @@ group_libraries() {
 
 group_deploy() {
 	unpack $(missing haproxy:haproxy prometheus:promtool)
-	install_system $(missing buildah:buildah chromium-headless-shell:chromium-headless-shell curl:curl openssl:openssl)
+	install_system $(missing buildah:buildah curl:curl openssl:openssl)
+	# Ubuntu has no such package. The test of the status page is skipped without it.
+	install_system $(missing chromium-headless-shell:chromium-headless-shell) || true
 	echo "building Helm and nFPM, unless they are in Go's build cache"
 	GOWORK=off retry go tool -modfile=tools/helm.mod helm version >/dev/null
 	GOWORK=off retry go tool -modfile=tools/packages.mod nfpm --version >/dev/null
@@ -81,8 +83,8 @@ unpack() {
 	work=$(mktemp -d)
 	mkdir -p "$work/lists/partial" "$cache/root"
 	local apt=(apt-get -qq -o "Dir::State::Lists=$work/lists" -o "Dir::Cache=$work" -o Debug::NoLocking=1 -o APT::Sandbox::User=)
-	retry "${apt[@]}" update &&
-		dependencies=$("${apt[@]}" --simulate --no-install-recommends install "$@" | awk '$1 == "Inst" && $3 !~ /^\[/ {print $2}') &&
+	retry "${apt[@]}" update || echo "Some package lists are missing." >&2
+	dependencies=$("${apt[@]}" --simulate --no-install-recommends install "$@" | awk '$1 == "Inst" && $3 !~ /^\[/ {print $2}') &&
 		(cd "$work" && retry "${apt[@]}" download "$@" $dependencies) &&
 		for deb in "$work"/*.deb; do dpkg-deb --extract "$deb" "$cache/root"; done || status=$?
 	rm -rf "$work"
@@ -93,17 +95,18 @@ unpack() {
 # programs that enable and start services.
 install_system() {
 	[ $# -gt 0 ] || return 0
-	need_apt "$@"
+	need_apt "$@" || return
 	echo "installing system-wide with apt-get: $*"
-	local sudo=() stubs name
+	local sudo=() stubs name status=0
 	[ "$(id -u)" -eq 0 ] || sudo=(sudo)
 	stubs=$(mktemp -d)
 	for name in deb-systemd-helper deb-systemd-invoke invoke-rc.d update-rc.d systemctl; do ln -s /bin/true "$stubs/$name"; done
 	local apt=("${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300
 		-o Dpkg::Options::=--force-confold -o "DPkg::Path=$stubs:/usr/sbin:/usr/bin:/sbin:/bin")
 	retry "${apt[@]}" update || echo "The package lists may be out of date." >&2
-	retry "${apt[@]}" install --yes --no-install-recommends "$@" >/dev/null
+	retry "${apt[@]}" install --yes --no-install-recommends "$@" >/dev/null || status=$?
 	rm -r "$stubs"
+	return $status
 }
 
 need_apt() {
