@@ -160,8 +160,10 @@ func TestHealSendsSnapshot(t *testing.T) {
 	c := holdfasttest.StartCluster(t, 3, patient)
 	behind := without(c.Nodes(), c.Master())[0]
 	c.Partition(behind)
-	value := strings.Repeat("x", 64<<10)
-	for range 64 {
+	// The retained log is 2 MiB. The writes before it must not fit in one AppendEntries request,
+	// which the master may have prepared before the snapshot.
+	value := strings.Repeat("x", 32<<10)
+	for range 200 {
 		query(t, c.Master().Addr(), "SET", "key", value)
 	}
 	for _, n := range without(c.Nodes(), behind) {

@@ -219,9 +219,11 @@ func checkNoQuorum(t *testing.T, m *member) {
 	if r, err := doAt(m.sentinel(), "INFO", "sentinel"); err != nil || !strings.Contains(string(r.Text), "master0:") {
 		t.Errorf("local INFO returned %v, %v", r, err)
 	}
-	if r, err := doAt(m.sentinel(), "SENTINEL", "CKQUORUM", "mymaster"); err == nil || !strings.HasPrefix(err.Error(), "NOQUORUM 1 usable") {
-		t.Errorf("CKQUORUM returned %v, %v", r, err)
-	}
+	// CKQUORUM counts the other nodes until they are reported as down, which is slightly later.
+	testkit.Eventually(t, soon, "CKQUORUM fails", func() error {
+		r, err := doAt(m.sentinel(), "SENTINEL", "CKQUORUM", "mymaster")
+		return testkit.Check(err != nil && strings.HasPrefix(err.Error(), "NOQUORUM 1 usable"), "%v, %v", r, err)
+	})
 	if role, err := testkit.Role(m.data()); err != nil || role != "slave" {
 		t.Errorf("without quorum ROLE reports %s, %v", role, err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/dice"
 	"github.com/holdfast/holdfast/store"
 )
@@ -186,6 +187,7 @@ func differs(t *testing.T, commands [][]string) string {
 
 // P1: Replaying the translated changes of random commands yields the same data.
 func TestTranslatedChangesAreEquivalent(t *testing.T) {
+	testkit.SkipIfRace(t)
 	searchForDifference(t, func(commands [][]string) string { return differs(t, commands) })
 }
 

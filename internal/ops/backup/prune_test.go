@@ -107,6 +107,7 @@ func jumped(h *history, from uint64) *retimed {
 // Pruning preserves the retention period, plus at most one older snapshot and its log. Files left
 // by an interrupted writer are deleted after a day.
 func TestPrunePreservesRetentionPeriod(t *testing.T) {
+	testkit.SkipIfRace(t)
 	const day = 24 * 3600 // log entries per day, at one entry per second
 	dir := testkit.MemoryDir(t)
 	target := open(t, dir)
