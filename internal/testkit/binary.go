@@ -19,7 +19,7 @@ import (
 func Main(m *testing.M) int {
 	execWithFilter()
 	if os.Getenv(runDirEnv) == "" {
-		defer func() { _ = os.RemoveAll(os.Getenv(runDirEnv)) }()
+		defer func() { _ = os.RemoveAll(os.Getenv(runDirEnv)) }() //nolint:gosec // set by createRunDir
 	}
 	return m.Run()
 }
@@ -86,8 +86,8 @@ func run(dir string, args ...string) error {
 // source identifies a main package by its directory relative to root, along with its build tags.
 type source struct{ root, dir, tags string }
 
-// buildOnce returns the path of the named binary. It builds the binary unless a process of this test
-// run has done so. Builds take turns, because concurrent ones would compile the same packages twice.
+// buildOnce returns the path of the named binary. It builds the binary unless a process of this
+// test run has done so. Builds take turns, so that no package is compiled twice.
 func buildOnce(tb testing.TB, name string, from func() source) string {
 	tb.Helper()
 	path := filepath.Join(runDir(tb), "holdfast-"+strings.ReplaceAll(name, ",", "-"))

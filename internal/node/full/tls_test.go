@@ -192,10 +192,10 @@ func TestOpenSSLWithEveryKeyTypeVersionAndPort(t *testing.T) {
 		{"Ed25519", "ed25519", modern}, // Ed25519 requires TLS 1.2 or later
 	} {
 		t.Run(key.name, func(t *testing.T) {
+			t.Parallel()
 			if key.name != "P-256" {
 				testkit.SkipIfShort(t)
 			}
-			t.Parallel()
 			dir := selfSigned(t, key.newKey)
 			ports := openTLSNode(t, dir, "tls-protocols", "TLSv1 TLSv1.1 TLSv1.2 TLSv1.3")
 			for _, p := range ports {

@@ -14,8 +14,8 @@ import (
 var TutorialStep = regexp.MustCompile("```sh\n([^`]+)```\n(?:\n *```text\n([^`]+)```)?")
 
 // NewCheckout creates a directory in which "make up" works, and returns a function that runs shell
-// commands there. The nodes use the default ports, so the test must run in a Sandbox. Their election
-// timeout is StableTimeout.
+// commands there. The nodes use the default ports, so the test must run in a Sandbox. Their
+// election timeout is StableTimeout.
 func NewCheckout(t *testing.T) (run func(commands string) (output string, err error)) {
 	t.Helper()
 	checkout := t.TempDir()
