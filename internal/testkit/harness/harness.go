@@ -38,8 +38,8 @@ func StartStableCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Clus
 	return testkit.StartCluster(t, opts)
 }
 
-// CheckLatency reports a duration as a benchmark result and fails the benchmark if it exceeds limit.
-// The name must not contain spaces.
+// CheckLatency reports a duration as a benchmark result and fails the benchmark if it exceeds
+// limit. The name must not contain spaces.
 func CheckLatency(b *testing.B, name string, took, limit time.Duration) {
 	b.Helper()
 	b.ReportMetric(float64(took)/float64(time.Millisecond), name+"-ms")
