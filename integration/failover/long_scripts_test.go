@@ -31,6 +31,9 @@ var (
 	electionTimeout = harness.Pick(harness.StableTimeout, time.Second)
 )
 
+// The tests in which every node runs a long script are not parallel, because together they would
+// starve the other tests of CPU time.
+
 // scriptCluster starts a three-node cluster with forwarding replicas. It also returns the nodes,
 // master first.
 func scriptCluster(t *testing.T, args ...string) (*testkit.Cluster, []*testkit.Node) {
@@ -118,7 +121,6 @@ func healthProbes(t *testing.T, n *testkit.Node) (probes []func() error) {
 // P5, P8: a script that runs longer than the timeouts for proposals, forwarded commands and blocked
 // clients causes no failover and no errors. Health checks do not wait for the script to finish.
 func TestLongScriptCausesNoFailover(t *testing.T) {
-	t.Parallel()
 	testkit.SkipIfShort(t)
 	_, nodes := scriptCluster(t)
 	master, replica := nodes[0], nodes[1]
@@ -186,7 +188,6 @@ func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testk
 // P8: if the master is killed during a long script, the next master finishes the script and then
 // serves clients. The killed node replays the script and rejoins.
 func TestFailoverWaitsForALongScript(t *testing.T) {
-	t.Parallel()
 	testkit.SkipIfShort(t)
 	c, nodes := scriptCluster(t, "--script-time-limit", "60000")
 	startLongScript(t, nodes[0], longScript)
@@ -206,7 +207,6 @@ func TestFailoverWaitsForALongScript(t *testing.T) {
 // P8: a master that is stopped during a long script returns the script's reply, hands over and
 // exits cleanly.
 func TestStoppingMasterFinishesALongScript(t *testing.T) {
-	t.Parallel()
 	testkit.SkipIfShort(t)
 	_, nodes := scriptCluster(t, "--script-time-limit", "60000", "--handover-hold", "250ms")
 	master := nodes[0]
