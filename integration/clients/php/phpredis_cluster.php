@@ -7,8 +7,9 @@ declare(strict_types=1);
 require __DIR__ . '/driver.php';
 
 /**
- * Wraps a RedisCluster and recreates it after an error, as a web application does per request.
- * When the only master dies, phpredis does not query the replicas for the new topology.
+ * Wraps a RedisCluster and recreates it after an error or a redirection, as a web application does
+ * per request. When the only master dies, phpredis does not query the replicas for the new topology.
+ * Version 5.3 crashes if it is redirected away from a node that it knows only from a redirection.
  */
 final class Nodes
 {
@@ -27,6 +28,9 @@ final class Nodes
             $reply = $command($this->cluster);
             if ($reply === false) { // an error reply that phpredis does not throw
                 throw new RedisClusterException($this->cluster->getLastError() ?? 'no reply');
+            }
+            if ($this->cluster->_redir() !== null) {
+                $this->cluster = null;
             }
             return $reply;
         } catch (RedisClusterException $error) {

@@ -75,27 +75,14 @@ func runConcurrently(t testing.TB, n int, f func(i int)) {
 	}
 }
 
-// startClient starts a client and waits until it has incremented and read its counter. During an
-// election, some libraries fail and others increment twice. If either happens, the client is
-// restarted with a new counter. A value that is too low always fails the test.
+// startClient starts a client and waits until it has incremented and read its counter.
 func (s *Scenario) startClient(t testing.TB, l Library, sentinels []string, as deployment.Credentials) *Client {
 	t.Helper()
-	const attempts = 3
-	for n := 1; ; n++ {
-		c := StartClient(t, l, fmt.Sprintf("counter:%s:%d", l.Name, n), sentinels, as)
-		read, err := c.response("ready", RecoveryTimeout/attempts)
-		if err == nil && read == "1" {
-			return c
-		}
-		if count, _ := strconv.Atoi(read); err == nil && count < 1 {
-			s.T.Errorf("%s read %q after its first increment, want 1", l.Name, read)
-		}
-		if n == attempts {
-			t.Fatalf("%s read %q after its first increment, want 1 (%v)", l.Name, read, err)
-		}
-		t.Logf("restarting %s: read %q after its first increment (%v)", l.Name, read, err)
-		c.kill()
+	c := StartClient(t, l, "counter:"+l.Name, sentinels, as)
+	if read := c.await(t, "ready", RecoveryTimeout); read != "1" {
+		t.Fatalf("%s read %q after its first increment, want 1", l.Name, read)
 	}
+	return c
 }
 
 // StartClient starts a client that finds the master through sentinels and increments key. The
@@ -295,6 +282,9 @@ func (c *Client) CheckResumed(after time.Duration, n int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	count := countAfter(c.acks, after)
+	if count < n && c.exited {
+		return fmt.Errorf("%s: the program has exited", c.Name)
+	}
 	return testkit.Check(count >= n, "%s: %d acknowledged, last failure: %s", c.Name, count, c.lastFailure())
 }
 
