@@ -20,6 +20,9 @@ import (
 // master replies.
 func TestReplyComesAfterSyncOnMajority(t *testing.T) {
 	t.Parallel()
+	if !testkit.Sandbox(t) {
+		return
+	}
 	for _, logStore := range []string{"wal", "boltdb"} {
 		t.Run(logStore, func(t *testing.T) {
 			t.Parallel()
@@ -116,6 +119,9 @@ func syncedAt(list []call, dir, marker string) (at float64, file string, ok bool
 // restart, the node treats them as durable, so it must sync all files before reading them.
 func TestFilesAreSyncedBeforeReadAfterCrash(t *testing.T) {
 	t.Parallel()
+	if !testkit.Sandbox(t) {
+		return
+	}
 	for _, logStore := range []string{"wal", "boltdb"} {
 		t.Run(logStore, func(t *testing.T) {
 			t.Parallel()
@@ -148,7 +154,8 @@ func TestFilesAreSyncedBeforeReadAfterCrash(t *testing.T) {
 
 // startTraced starts n under strace, which records the given system calls. The returned function
 // kills the node and returns the calls in order of completion. Unlike attaching to a process, this
-// needs no privilege and misses no thread.
+// misses no thread. The test must run in a Sandbox: a node is not dumpable, so strace can read its
+// memory only as the root of its user namespace.
 func startTraced(t testing.TB, n *testkit.Node, names string) (stop func() []call) {
 	t.Helper()
 	testkit.Need(t, "strace")
