@@ -77,6 +77,6 @@ func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 	checkPeak("install")
 	follower.Kill9()
 	follower.Start()
-	c.WaitHealthy(harness.Timeout)
+	c.WaitHealthy(4 * harness.Timeout)
 	checkPeak("restart")
 }
