@@ -35,4 +35,10 @@ func RunScript(t testing.TB, s *script.Script, addr func() string, opt script.Op
 	}
 	defer session.CloseAll()
 	s.Run(t, session, opt)
+	if s.Uses("BGSAVE") { // the next script may need to start a snapshot
+		testkit.Eventually(t, harness.Timeout, "the snapshot is complete", func() error {
+			info, err := session.Do("(info)", []string{"INFO", "persistence"})
+			return testkit.Check(testkit.ParseInfo(string(info.Text))["rdb_bgsave_in_progress"] == "0", "%v, %v", info, err)
+		})
+	}
 }

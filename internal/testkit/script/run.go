@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -83,6 +84,11 @@ func (s *Script) Run(tb testing.TB, session Session, opt Options) {
 			tb.Errorf("%s:%d: %s\n got events %q\nwant events %q", s.Name, st.line, s.lines[st.line-1], events, st.events)
 		}
 	}
+}
+
+// Uses reports whether the script sends the named command.
+func (s *Script) Uses(name string) bool {
+	return slices.ContainsFunc(s.steps, func(st step) bool { return len(st.args) > 0 && strings.EqualFold(st.args[0], name) })
 }
 
 // skippedOn reports whether o lacks the command or intentionally replies differently.
