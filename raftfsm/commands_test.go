@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
@@ -104,9 +105,7 @@ func newFSMWithTable(tb testing.TB, table *command.Table) *rig {
 // overwritten after it is applied, and whether or not snapshots are restored along the way (P6).
 func TestCommandsCopyRetainedArguments(t *testing.T) {
 	table := dataTable(t)
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 1))
+	rnd := testkit.Rand(t)
 	plain, scribbled, restored := newFSMWithTable(t, table), newFSMWithTable(t, table), newFSMWithTable(t, table)
 	now := int64(wall)
 	for index := uint64(2); index <= 600; index++ {

@@ -170,8 +170,7 @@ func (r *rig) events() (all []string) {
 // even if a snapshot is restored between any two entries (P6).
 func TestResultsAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 	testkit.SkipIfRace(t)
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testkit.Seed(t)
 	for round := range uint64(20) {
 		rnd := rand.New(rand.NewPCG(seed, round))
 		s := scenario{lookup: raftfsm.Lookup}

@@ -16,18 +16,11 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/loopback"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
-
-// newRand returns a random source and logs its seed.
-func newRand(t *testing.T) *rand.Rand {
-	t.Helper()
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	return rand.New(rand.NewPCG(seed, 0))
-}
 
 // pausing is a rig whose node is the master and whose FSM blocks in the middle of an entry.
 type pausing struct {
@@ -247,7 +240,7 @@ func TestLateEntryDoesNotTouchBatch(t *testing.T) {
 // those in doubt, then rejected ones. At most one of the batch's entries is in doubt, and the state
 // matches the outcomes (P2, P5).
 func TestBatchOutcomesAreOrdered(t *testing.T) {
-	rnd := newRand(t)
+	rnd := testkit.Rand(t)
 	r := newMaster(t)
 	const length = 2600 // three entries
 	for round := range 60 {
@@ -333,7 +326,7 @@ func (f *flaky) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 // Under random Raft failures, every request and operation completes exactly once, acknowledged
 // writes are applied, rejected ones are not, and the statistics add up (P5).
 func TestOutcomesAreAccurateOnFlakyRaft(t *testing.T) {
-	rnd := newRand(t)
+	rnd := testkit.Rand(t)
 	r := newFSM(t)
 	shaky := &flaky{rnd: rnd}
 	r.run(func(c *raftfsm.ProposerConfig) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/session"
@@ -314,9 +315,7 @@ func (r *policyRun) compare() {
 // Random commands, stopped scripts, SWAPDB, eviction, snapshots and policy changes have the same
 // effect as in a simple model, on every node (P6).
 func TestSessionPoliciesMatchModel(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r := &policyRun{policyLog: newPolicyLog(t), rnd: rand.New(rand.NewPCG(seed, 0))}
+	r := &policyRun{policyLog: newPolicyLog(t), rnd: testkit.Rand(t)}
 	r.m = policyModel{keys: map[string]*modelKey{}, otherDB: map[string]*modelKey{}, ended: map[[2]string]int64{}}
 	r.setPolicy(true)
 	for range 4000 {

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -21,9 +20,7 @@ import (
 // A node that restores a snapshot has the same streams as one that applied the log, and later
 // commands have the same effect on both (P6).
 func TestSnapshotsHoldStreams(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	r, twin, d := newWaitRig(t), newWaitRig(t), dice.New(seed)
+	r, twin, d := newWaitRig(t), newWaitRig(t), dice.New(testkit.Seed(t))
 	both := func(lines ...[]string) {
 		t.Helper()
 		for _, line := range lines {
@@ -57,9 +54,7 @@ func TestSnapshotsHoldStreams(t *testing.T) {
 
 // Loading an export into Redis gives the same streams as executing the original commands there.
 func TestRedisLoadsExportedStreams(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	table, d := fullTable(t), dice.New(seed)
+	table, d := fullTable(t), dice.New(testkit.Seed(t))
 	original := testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	l := &recorded{entries: []*raft.Log{{Index: 1, Term: 1, Type: raft.LogCommand, Data: raftfsm.EstablishEntry(wall, "c1", settings)}}}
 	for _, line := range append(d.StreamCommands(1000), strings.Fields("XGROUP CREATE empty g $ MKSTREAM")) {

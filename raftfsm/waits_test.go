@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -237,9 +236,7 @@ func TestSwapDBWithManyWaitersIsBounded(t *testing.T) {
 // No waiter stays blocked on a key that has elements, no matter which command added them.
 func TestNoWaiterBlocksOnAvailableData(t *testing.T) {
 	testkit.SkipIfRace(t)
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	r, d := newWaitRig(t), dice.New(seed)
+	r, d := newWaitRig(t), dice.New(testkit.Seed(t))
 	waited := 0
 	blocking := []string{
 		"BLPOP l1 x1 l2 0", "BZPOPMIN z1 z2 0", "BLMOVE l3 l1 LEFT LEFT 0", "BZPOPMAX x1 z3 0",
@@ -367,8 +364,7 @@ func (r *waitRig) play(actions []action, full func() bool, pause func()) (seen [
 // regardless of batching and snapshots (P6).
 func TestWaitersAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 	testkit.SkipIfRace(t)
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testkit.Seed(t)
 	served := 0
 	for round := range uint64(10) {
 		rnd := rand.New(rand.NewPCG(seed, round))

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // writeOutcome is the result of a write as seen by the client.
@@ -120,7 +121,7 @@ func TestWriteOutcomesAreAccurateUnderFaults(t *testing.T) {
 		rounds = 4
 	}
 	w := startFullStack(t)
-	seed := rand.Uint64()
+	seed := testkit.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 23))
 	counts := map[writeOutcome]int{}
 	for round := range rounds {
@@ -154,13 +155,13 @@ func TestWriteOutcomesAreAccurateUnderFaults(t *testing.T) {
 		for i := range histories {
 			d := &histories[i]
 			if d.violation != "" {
-				t.Errorf("seed %d: %s", seed, d.violation)
+				t.Error(d.violation)
 			}
 			for k, key := range d.keys {
 				counts[d.outcomes[k]]++
 				got := checker.do("GET " + key)
 				if (d.outcomes[k] == acknowledged && got != "1") || (d.outcomes[k] == rejected && got != "null") {
-					t.Fatalf("seed %d: client %d saw outcome %d for %s, whose value is %s", seed, i, d.outcomes[k], key, got)
+					t.Fatalf("client %d saw outcome %d for %s, whose value is %s", i, d.outcomes[k], key, got)
 				}
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // randomReply returns a reply of any kind, nested at most depth levels.
@@ -34,8 +35,7 @@ func randomReply(rnd *rand.Rand, depth int) resp.Value {
 // Encoding a reply element by element produces the same bytes as encoding it whole.
 func TestIncrementalEncodingMatchesWhole(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
-	rnd := rand.New(rand.NewPCG(seed, 3))
+	rnd := testkit.Rand(t)
 	for range 500 {
 		v := randomReply(rnd, 3)
 		if v.Elems() == nil {
@@ -47,7 +47,7 @@ func TestIncrementalEncodingMatchesWhole(t *testing.T) {
 				got = e.Append(got, proto)
 			}
 			if want := v.Append(nil, proto); !bytes.Equal(got, want) {
-				t.Fatalf("seed %d: got %q want %q", seed, got, want)
+				t.Fatalf("got %q want %q", got, want)
 			}
 		}
 	}

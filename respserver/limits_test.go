@@ -3,7 +3,6 @@ package respserver_test
 import (
 	"bytes"
 	"errors"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"runtime"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/respserver"
 )
 
@@ -278,8 +278,7 @@ func TestInlineCommands(t *testing.T) {
 // Random input cannot crash the server.
 func TestRandomInputAffectsOnlyItsSender(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
-	rnd := rand.New(rand.NewPCG(seed, 2))
+	rnd := testkit.Rand(t)
 	r := start(t)
 	chunks := []string{
 		"*", "$", "\r\n", "3", "1", "0", "-1", "GET", "SET", "MULTI", "EXEC", "a", "*1\r\n$4\r\nEXEC\r\n", "*1\r\n$5\r\nMULTI\r\n",
@@ -297,7 +296,7 @@ func TestRandomInputAffectsOnlyItsSender(t *testing.T) {
 	r.dial(t).want("PING", "PONG")
 	eventually(t, "all clients are unregistered", func() bool { return r.Stats().Connected <= 1 })
 	if st := r.Stats(); st.Panics != 0 {
-		t.Errorf("seed %d: %+v", seed, st)
+		t.Errorf("%+v", st)
 	}
 }
 

@@ -122,8 +122,7 @@ func TestPipelinesAgreeWithRedis(t *testing.T) {
 	}
 	redis := testkit.StartRedis(t)
 	w := startFullStack(t)
-	seed := rand.Uint64()
-	rnd := rand.New(rand.NewPCG(seed, 17))
+	rnd := testkit.Rand(t)
 	for round := range rounds {
 		var holdfast, reference [2]*peer
 		var gens [2]*pipelineGen
@@ -149,7 +148,7 @@ func TestPipelinesAgreeWithRedis(t *testing.T) {
 			reference[i].send(lines...)
 			got, want := holdfast[i].replies(n), reference[i].replies(n)
 			if !slices.Equal(got, want) {
-				t.Fatalf("seed %d, round %d:\n%s\n\n got %s\nwant %s", seed, round, strings.Join(attrs, "\n"), strings.Join(got, " | "), strings.Join(want, " | "))
+				t.Fatalf("round %d:\n%s\n\n got %s\nwant %s", round, strings.Join(attrs, "\n"), strings.Join(got, " | "), strings.Join(want, " | "))
 			}
 		}
 		for i := range holdfast {

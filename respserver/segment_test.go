@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/respserver"
 )
 
@@ -86,8 +87,7 @@ func TestLongReadsDoNotRunInline(t *testing.T) {
 // grouped.
 func TestPipelineAgreesWithModel(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
-	rnd := rand.New(rand.NewPCG(seed, 1))
+	rnd := testkit.Rand(t)
 	p := start(t).dial(t)
 	model := map[string]string{}
 	for range 100 {
@@ -99,7 +99,7 @@ func TestPipelineAgreesWithModel(t *testing.T) {
 		p.send(lines...)
 		for i := range want {
 			if got := formatReply(p.read()); got != want[i] {
-				t.Fatalf("seed %d: %s\n got %s\nwant %s\nof %q", seed, lines[i], got, want[i], lines)
+				t.Fatalf("%s\n got %s\nwant %s\nof %q", lines[i], got, want[i], lines)
 			}
 		}
 	}

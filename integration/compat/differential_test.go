@@ -17,12 +17,11 @@ import (
 // so full test runs use several clusters of each size concurrently.
 func TestRandomCommandsOverSockets(t *testing.T) {
 	t.Parallel()
-	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	for _, clusters := range []struct{ size, count, rounds int }{{1, harness.Pick(1, 2), harness.Pick(40, 300)}, {3, harness.Pick(1, 2), harness.Pick(30, 200)}} {
 		for i := range clusters.count {
 			t.Run(fmt.Sprintf("%d nodes/%d", clusters.size, i), func(t *testing.T) {
 				t.Parallel()
-				compareRandomCommands(t, clusters.size, clusters.rounds, dice.New(*differential.Seed+uint64(10*i+clusters.size)))
+				compareRandomCommands(t, clusters.size, clusters.rounds, dice.New(testkit.Seed(t)+uint64(10*i+clusters.size)))
 			})
 		}
 	}

@@ -3,7 +3,6 @@ package membership_test
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -182,9 +181,7 @@ func TestKillsDuringBootstrap(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Parallel()
 	const kills, longest = 8, 500 * time.Millisecond
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := testkit.Rand(t)
 	for i := range harness.Pick(1, 10) {
 		var opts testkit.ClusterOptions
 		if rng.IntN(2) == 0 {

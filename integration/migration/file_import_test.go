@@ -49,9 +49,8 @@ func randomCommands(d dice.Dice, n int) [][]string {
 // commands that followed it.
 func TestRedisFilesAreImported(t *testing.T) {
 	t.Parallel()
-	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1})
-	d := dice.New(*differential.Seed)
+	d := dice.New(testkit.Seed(t))
 	p := differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, testkit.StartRedis(t, "--appendonly", "yes", "--enable-debug-command", "yes").Addr())}
 	dir := redisDir(t, p.Redis)
 	check := func(file string, origin differential.Origin) {

@@ -75,8 +75,7 @@ func (w *redisReplica) write(t *testing.T, d dice.Dice, n int) {
 func TestRedisReplicatesFromCluster(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Parallel()
-	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
-	d := dice.New(*differential.Seed)
+	d := dice.New(testkit.Seed(t))
 	w := redisReplica{c: harness.StartStableCluster(t, testkit.ClusterOptions{}), redis: testkit.StartRedis(t)}
 	app := harness.DialMaster(t, w.c)
 	app.MustDo(t, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='answer', callback=function() return 42 end, flags={'no-writes'}}")

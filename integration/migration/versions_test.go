@@ -88,7 +88,6 @@ type versionTest struct {
 // from files. Redis 7.0 and later can then replicate from the cluster.
 func TestImportFromEveryVersion(t *testing.T) {
 	t.Parallel()
-	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	const user, password = "replicas", "secret of the replicas"
 	for _, old := range sourceServers(t) {
 		t.Run(old.name, func(t *testing.T) {
@@ -99,7 +98,7 @@ func TestImportFromEveryVersion(t *testing.T) {
 				options = append(options, "--enable-debug-command", "yes")
 			}
 			redis := testkit.StartRedisBinary(t, old.path, options...)
-			s := versionTest{t, differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, redis.Addr())}, old, c.Nodes[0], dice.New(*differential.Seed)}
+			s := versionTest{t, differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, redis.Addr())}, old, c.Nodes[0], dice.New(testkit.Seed(t))}
 			s.Redis.MustDo(t, "CONFIG", "SET", "requirepass", applicationPassword)
 			rules := importRules
 			if old.major < 7 { // these versions are scanned, and lack ACL rules for most subcommands

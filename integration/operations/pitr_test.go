@@ -196,9 +196,7 @@ func recordRun(t *testing.T, node *testkit.Node, rng *rand.Rand, steps int) (run
 // Exports of a recorded run, taken at random points in time, match a model.
 func TestPointInTimeExportsMatchModel(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := testkit.Rand(t)
 	node := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1}).Nodes[0]
 	run := recordRun(t, node, rng, harness.Pick(1000, 60_000))
 	if code := node.Term(harness.Timeout); code != 0 {

@@ -1,7 +1,6 @@
 package operations_test
 
 import (
-	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -23,7 +22,7 @@ func TestSessionLoadLosesNothing(t *testing.T) {
 	report, err := sessions.Run(t.Context(), c, sessions.Options{
 		Sessions: harness.Pick(10_000, 50_000), Connections: harness.Pick(40, 200), Rate: harness.Pick(1000, 5000),
 		Duration: harness.Pick(30*time.Second, time.Minute), TTL: 30 * time.Minute,
-		Kill: true, Handover: sessions.HandoverTransfer, Seed: rand.Uint64(), Progress: t.Output(),
+		Kill: true, Handover: sessions.HandoverTransfer, Seed: testkit.Seed(t), Progress: t.Output(),
 	})
 	if err != nil {
 		t.Fatal(err)

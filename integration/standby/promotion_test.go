@@ -345,9 +345,7 @@ func (s *site) counters() map[string]int64 {
 // one cluster accepts writes, and it has each acknowledged write once.
 func TestRandomCommandsLoseNoWrites(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
+	r := testkit.Rand(t)
 	primary, other := startSite(t, 1), startSite(t, 1)
 	other.follow(primary)
 	want := map[string]int64{}

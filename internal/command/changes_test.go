@@ -2,10 +2,10 @@ package command_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/dice"
 	"github.com/holdfast/holdfast/store"
 )
@@ -40,8 +40,7 @@ func allKeys(s *store.Store) map[string]content {
 // consumer misses nothing.
 func TestEveryChangeHasAnEvent(t *testing.T) {
 	const steps = 30_000
-	seed := rand.Uint64()
-	d := dice.New(seed).All()
+	d := dice.New(testkit.Seed(t)).All()
 	m := newMemory(t, 2)
 	before := allKeys(m.store)
 	for range steps {
@@ -67,7 +66,7 @@ func TestEveryChangeHasAnEvent(t *testing.T) {
 					t.Fatal(err)
 				}
 				if before[key] != after[key] && !reported[key] && !flushed[db] {
-					t.Fatalf("seed %d: %q changes %s from %+v to %+v without an event", seed, args, key, before[key], after[key])
+					t.Fatalf("%q changes %s from %+v to %+v without an event", args, key, before[key], after[key])
 				}
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -160,9 +159,7 @@ func randomRequest(rnd *rand.Rand, n int) (commands [][]string, aborts bool) {
 // Replies, frozen views and journaled values never change, and an aborted script leaves no trace.
 func TestInPlaceChangesAreUnobservable(t *testing.T) {
 	const n, rounds, requests = 1200, 20, 40
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := testkit.Rand(t)
 	alone, copying, journaled := withCollections(t, n), withCollections(t, n), withCollections(t, n)
 	for range rounds {
 		var journal contentsJournal

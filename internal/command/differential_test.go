@@ -2,7 +2,6 @@ package command_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"testing"
@@ -31,8 +30,7 @@ func compareRandomCommands(t *testing.T, o testkit.Oracle, server *testkit.Redis
 	if testing.Short() {
 		rounds = 4
 	}
-	seed := rand.Uint64()
-	d := dice.New(seed).For(o)
+	d := dice.New(testkit.Seed(t)).For(o)
 	for round := range rounds {
 		commands, proto := d.Commands(500), 2+round%2
 		if round%4 >= 2 && !o.Has("7.4 valkey-8.0") {
@@ -42,7 +40,7 @@ func compareRandomCommands(t *testing.T, o testkit.Oracle, server *testkit.Redis
 			continue
 		}
 		commands = dice.Shrink(commands, func(c [][]string) bool { return difference(t, server, c, proto) != "" })
-		t.Fatalf("seed %d, RESP%d:\n%s%s", seed, proto, dice.Format(commands), difference(t, server, commands, proto))
+		t.Fatalf("RESP%d:\n%s%s", proto, dice.Format(commands), difference(t, server, commands, proto))
 	}
 }
 
@@ -74,8 +72,7 @@ func difference(t *testing.T, server *testkit.Redis, commands [][]string, proto 
 func TestRandomFloatSumsMatchRedis(t *testing.T) {
 	client := testkit.MustDial(t, startOracle(t).Addr())
 	mem := newMemory(t, 2)
-	seed := rand.Uint64()
-	d := dice.New(seed)
+	d := dice.New(testkit.Seed(t))
 	number := func() string {
 		digits := strconv.FormatUint(d.Uint64()>>d.IntN(64), 10)
 		at := d.IntN(len(digits) + 1)
@@ -93,7 +90,7 @@ func TestRandomFloatSumsMatchRedis(t *testing.T) {
 		for _, args := range [][]string{{"SET", "f", a}, {"INCRBYFLOAT", "f", b}, {"INCRBYFLOAT", "f", "0.1"}} {
 			want, _ := client.Do(args...) // error replies are compared too
 			if got := ask(t, mem, args...); got.String() != want.String() {
-				t.Fatalf("seed %d: %q + %q: %q\n got %s\nwant %s", seed, a, b, args, got, want)
+				t.Fatalf("%q + %q: %q\n got %s\nwant %s", a, b, args, got, want)
 			}
 		}
 	}

@@ -21,9 +21,7 @@ import (
 func TestDumpRoundTripsThroughRedis(t *testing.T) {
 	server := startOracle(t)
 	client := testkit.MustDial(t, server.Addr())
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 3))
+	rnd := testkit.Rand(t)
 	for _, settings := range [][]string{
 		{"list-compress-depth", "0"},
 		{"list-compress-depth", "1", "list-max-listpack-size", "-1"},
@@ -67,8 +65,7 @@ func exchangeStreams(t *testing.T, server *testkit.Redis) {
 	t.Helper()
 	client, mem := testkit.MustDial(t, server.Addr()), newMemory(t, 2)
 	client.MustDo(t, "CONFIG", "SET", "sanitize-dump-payload", "yes")
-	seed := rand.Uint64()
-	d := dice.New(seed)
+	d := dice.New(testkit.Seed(t))
 	commands := [][]string{{"XGROUP", "CREATE", "empty", "g", "0", "MKSTREAM"}, randomArgs(d.Rand, 70_000, "XADD", "wide", "1-1")}
 	for ms := uint64(1); len(commands) < 500; ms += 1 + d.Uint64()>>(10+d.IntN(54)) {
 		id, value := fmt.Sprint(ms, "-", d.Uint64()>>d.IntN(64)), strings.Repeat("v", d.IntN(1<<d.IntN(14)))
@@ -87,10 +84,10 @@ func exchangeStreams(t *testing.T, server *testkit.Redis) {
 			want := describe(client.MustDo(t, differential.StreamQuery(key)...))
 			here, back := describe(ask(t, mem, differential.StreamQuery(key)...)), describe(client.MustDo(t, differential.StreamQuery("back")...))
 			if here != want || back != want {
-				t.Fatalf("seed %d, round %d: %s is\n%.2000s\nand back in Redis\n%.2000s\nwant\n%.2000s", seed, round, key, here, back, want)
+				t.Fatalf("round %d: %s is\n%.2000s\nand back in Redis\n%.2000s\nwant\n%.2000s", round, key, here, back, want)
 			}
 			if client.MustDo(t, "XREVRANGE", "back", "+", "-").String() != client.MustDo(t, "XREVRANGE", key, "+", "-").String() {
-				t.Fatalf("seed %d, round %d: %s differs when read backward", seed, round, key)
+				t.Fatalf("round %d: %s differs when read backward", round, key)
 			}
 		}
 		commands = [][]string{{"FLUSHALL"}}

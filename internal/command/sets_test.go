@@ -1,7 +1,6 @@
 package command_test
 
 import (
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -106,8 +105,7 @@ func TestSPopRemovesOnlyReturnedMembers(t *testing.T) {
 func TestLargeSetsMatchRedis(t *testing.T) {
 	client := testkit.MustDial(t, startOracle(t).Addr())
 	mem := newMemory(t, 2)
-	seed := rand.Uint64()
-	rnd := rand.New(rand.NewPCG(seed, 3))
+	rnd := testkit.Rand(t)
 	fixed := []string{
 		"SUNION a b c", "SINTER a b", "SINTER c a b", "SDIFF a b c", "SDIFF c a", "SINTERCARD 2 a b LIMIT 100", "SMEMBERS b",
 		"SUNIONSTORE d a b", "SDIFFSTORE c d a", "SINTERSTORE b b d", "SORT a LIMIT 50 100", "SORT d DESC STORE l", "SORT l BY nosort LIMIT 300 200", "SCARD d",
@@ -128,7 +126,7 @@ func TestLargeSetsMatchRedis(t *testing.T) {
 			args := strings.Fields(line)
 			got, want := ask(t, mem, args...), client.MustDo(t, args...)
 			if !dice.Equivalent(args, got, want) {
-				t.Fatalf("seed %d: %.80s: %d elements, want %d\n got %.300s\nwant %.300s", seed, line, len(got.Elems), len(want.Elems), got, want)
+				t.Fatalf("%.80s: %d elements, want %d\n got %.300s\nwant %.300s", line, len(got.Elems), len(want.Elems), got, want)
 			}
 		}
 	}

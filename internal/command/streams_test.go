@@ -2,7 +2,6 @@ package command_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"strconv"
 	"strings"
 	"testing"
@@ -19,8 +18,8 @@ func TestApproximateTrimmingMatchesRedis(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer oracle.CloseAll()
-	mem, seed := newMemory(t, 2), rand.Uint64()
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	mem := newMemory(t, 2)
+	rnd := testkit.Rand(t)
 	for i := 1; i <= 2000; i++ {
 		add := fmt.Sprintf("XADD s MAXLEN ~ %d %d f v", 500+rnd.IntN(100), i)
 		trim := "XLEN s"
@@ -32,7 +31,7 @@ func TestApproximateTrimmingMatchesRedis(t *testing.T) {
 		}
 		for _, line := range []string{add, trim} {
 			if got, want := ask(t, mem, strings.Fields(line)...), ask(t, oracle, strings.Fields(line)...); got.String() != want.String() {
-				t.Fatalf("seed %d, entry %d: %s: got %s, want %s", seed, i, line, got, want)
+				t.Fatalf("entry %d: %s: got %s, want %s", i, line, got, want)
 			}
 		}
 	}
@@ -40,8 +39,8 @@ func TestApproximateTrimmingMatchesRedis(t *testing.T) {
 
 // For entries of any size, approximate trimming stays within its documented bounds.
 func TestApproximateTrimmingIsBounded(t *testing.T) {
-	mem, seed := newMemory(t, 2), rand.Uint64()
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	mem := newMemory(t, 2)
+	rnd := testkit.Rand(t)
 	for i := 1; i <= 3000; i++ {
 		size := []int{1, 100, 5000}[i/500%3]
 		ask(t, mem, "XADD", "s", strconv.Itoa(i), "f", strings.Repeat("v", rnd.IntN(size)))
@@ -56,7 +55,7 @@ func TestApproximateTrimmingIsBounded(t *testing.T) {
 			bytes += len(e.Elems[1].Elems[1].Text)
 		}
 		if excess < 0 || excess >= 100 || bytes > 4096 {
-			t.Fatalf("seed %d: trimming %d entries to %d with limit %d left %d too many, with %d bytes", seed, before, threshold, limit, excess, bytes)
+			t.Fatalf("trimming %d entries to %d with limit %d left %d too many, with %d bytes", before, threshold, limit, excess, bytes)
 		}
 	}
 }

@@ -1,12 +1,37 @@
 package testkit
 
 import (
+	"math/rand/v2"
 	"os"
+	"strconv"
 	"testing"
 )
 
 // Full reports whether tests run at full length (HOLDFAST_FULL=1), as in "make test-full".
 func Full() bool { return os.Getenv("HOLDFAST_FULL") != "" }
+
+// Seed returns and logs the seed for a randomized test. The seed is fixed, so that a change is never
+// rejected by chance, except in full runs, which search for new failures. TESTKIT_SEED overrides it.
+func Seed(tb testing.TB) uint64 {
+	tb.Helper()
+	seed := uint64(1)
+	if text := os.Getenv("TESTKIT_SEED"); text != "" {
+		var err error
+		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
+			tb.Fatalf("TESTKIT_SEED: %v", err)
+		}
+	} else if Full() {
+		seed += rand.Uint64N(1 << 30) //nolint:gosec // small enough for generators in other languages
+	}
+	tb.Logf("TESTKIT_SEED=%d", seed)
+	return seed
+}
+
+// Rand returns a random number generator seeded by Seed. It is not safe for concurrent use.
+func Rand(tb testing.TB) *rand.Rand {
+	tb.Helper()
+	return rand.New(rand.NewPCG(Seed(tb), 0)) //nolint:gosec // for tests
+}
 
 // SkipIfShort excludes the test from "make test", which passes -short. Use it for a test that is
 // slow or that needs more than Redis, if a short test covers the same capability.

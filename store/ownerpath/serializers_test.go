@@ -3,7 +3,6 @@ package ownerpath_test
 import (
 	"encoding/hex"
 	"flag"
-	"math/rand/v2"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -12,19 +11,12 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-var (
-	seedFlag   = flag.Int("seed", 0, "seed of the generators; 0 picks a random one")
-	valuesFlag = flag.Int("values", 300, "number of values from each generator")
-)
+var valuesFlag = flag.Int("values", 300, "number of values from each generator")
 
 // Each generator serializes random structures and walks them in its own language. A line of its
 // output is a value followed by pairs of a path and the expected outcome, all in hexadecimal.
 func TestAgreesWithSerializers(t *testing.T) {
-	seed := *seedFlag
-	if seed == 0 {
-		seed = 1 + rand.IntN(1<<30)
-	}
-	t.Logf("-seed %d", seed)
+	seed := int(testkit.Seed(t))
 	for _, g := range []struct{ format, probe, command string }{
 		{"json", "node -v", "node generate.js"},
 		{"php", "php -v", "php -d display_errors=stderr generate.php"},

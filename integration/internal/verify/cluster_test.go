@@ -2,7 +2,6 @@ package verify_test
 
 import (
 	"context"
-	"math/rand/v2"
 	"strconv"
 	"sync"
 	"testing"
@@ -10,6 +9,8 @@ import (
 
 	"github.com/holdfast/holdfast/holdfasttest"
 	"github.com/holdfast/holdfast/integration/internal/verify"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // failingRecorder fails a test on any violation.
@@ -44,8 +45,7 @@ func TestWorkloadsPassAcrossFailover(t *testing.T) {
 // continues for another second.
 func runAllWorkloads(t *testing.T, cluster *holdfasttest.Cluster, target verify.Target) {
 	t.Helper()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testkit.Seed(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	defer running.Wait()

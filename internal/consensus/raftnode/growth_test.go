@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"os"
 	"slices"
@@ -435,9 +434,7 @@ func TestMemberStaysInItsCluster(t *testing.T) {
 func TestPartitionsDuringBootstrap(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
-		seed := rand.Uint64()
-		t.Logf("seed %d", seed)
-		rng := rand.New(rand.NewPCG(seed, 0))
+		rng := testkit.Rand(t)
 		c := unlistedCluster(t, true, "n2", "n3")
 		for _, m := range c.members {
 			m.cfg.Advertise = m.cfg.Bind

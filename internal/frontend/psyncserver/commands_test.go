@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -199,8 +198,7 @@ func searchForDifference(t *testing.T, differs func(commands [][]string) string)
 	if testing.Short() {
 		rounds = 40
 	}
-	seed := rand.Uint64()
-	d := dice.New(seed).All()
+	d := dice.New(testkit.Seed(t)).All()
 	for round := range rounds + rounds/2 {
 		commands := d.Commands(200)
 		if round >= rounds {
@@ -210,7 +208,7 @@ func searchForDifference(t *testing.T, differs func(commands [][]string) string)
 			continue
 		}
 		commands = dice.Shrink(commands, func(c [][]string) bool { return differs(c) != "" })
-		t.Fatalf("seed %d:\n%s%s", seed, dice.Format(commands), differs(commands))
+		t.Fatalf("%s%s", dice.Format(commands), differs(commands))
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/ha/mastership"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 var rewrite = flag.Bool("rewrite", false, "update the transcripts with the actual output")
@@ -223,9 +223,7 @@ func checkStep(t testing.TB, prev, next *mastership.State, open uint64, todo []m
 // For any event sequence, connections and the gate close before the role changes, and a node
 // never becomes the master without the term's establishing entry.
 func TestAnyOrderOfEventsIsSafe(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := testkit.Rand(t)
 	yes := func() bool { return random.IntN(4) > 0 }
 	state := mastership.Start("n1", yes())
 	var observed mastership.Observed

@@ -195,8 +195,7 @@ func knownToDiffer(rules []string) bool {
 func TestRandomRulesMatchRedis(t *testing.T) {
 	const sets, calls = 10_000, 6
 	client := testkit.MustDial(t, testkit.StartRedis(t, "--logfile", "redis.log").Addr())
-	seed := rand.Uint64()
-	d := generator{rand.New(rand.NewPCG(seed, 1))}
+	d := generator{testkit.Rand(t)}
 	accepted := 0
 	for range sets {
 		rules := d.rules()
@@ -216,9 +215,9 @@ func TestRandomRulesMatchRedis(t *testing.T) {
 		}
 		replies, failed := client.Pipeline(commands...)
 		if failed != nil {
-			t.Fatalf("seed %d, %q: %v", seed, rules, failed)
+			t.Fatalf("%q: %v", rules, failed)
 		}
-		where := fmt.Sprintf("seed %d, rules %q", seed, rules)
+		where := fmt.Sprintf("rules %q", rules)
 		if err != nil {
 			if got, want := err.Error(), withoutPasswords(strings.TrimPrefix(string(replies[1].Text), "ERR ")); got != want {
 				t.Fatalf("%s:\n got %s\nwant %s", where, got, want)

@@ -3,7 +3,6 @@ package hyperloglog_test
 import (
 	"bytes"
 	"fmt"
-	"math/rand/v2"
 	"strconv"
 	"testing"
 
@@ -58,9 +57,7 @@ func (w *mirror) compare() {
 // Encoded bytes and estimates match Redis's after random adds and merges, in both encodings.
 func TestSketchesMatchRedis(t *testing.T) {
 	client := testkit.MustDial(t, testkit.StartRedis(t).Addr())
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := testkit.Rand(t)
 	for round := range 12 {
 		var all []*mirror
 		for i := range 3 {

@@ -1,9 +1,10 @@
 package lcs
 
 import (
-	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // table returns the textbook dynamic programming table of LCS lengths.
@@ -23,8 +24,7 @@ func table(a, b []byte) [][]int {
 
 // Common and Length agree with the textbook algorithm.
 func TestAgreesWithTextbookAlgorithm(t *testing.T) {
-	seed := rand.Uint64()
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := testkit.Rand(t)
 	text := func() []byte {
 		b := make([]byte, rnd.IntN(300))
 		for i, letters := 0, 1+rnd.IntN(30); i < len(b); i++ {
@@ -52,7 +52,7 @@ func TestAgreesWithTextbookAlgorithm(t *testing.T) {
 			}
 		}
 		if got := Common(a, b); !slices.Equal(got, want) || Length(a, b) != l[len(a)][len(b)] {
-			t.Fatalf("seed %d: %v and %v\n got %v, length %d\nwant %v, length %d", seed, a, b, got, Length(a, b), want, l[len(a)][len(b)])
+			t.Fatalf("%v and %v\n got %v, length %d\nwant %v, length %d", a, b, got, Length(a, b), want, l[len(a)][len(b)])
 		}
 	}
 }

@@ -6,15 +6,11 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-var (
-	seed     = flag.Int64("seed", 0, "seed for the program generator")
-	programs = flag.Int("programs", 4000, "number of programs to generate")
-)
+var programs = flag.Int("programs", 4000, "number of programs to generate")
 
 // generator writes random programs that terminate. It uses only a few names and values, so that
 // statements often affect each other.
@@ -220,11 +216,7 @@ log(pcall(function() `)
 
 // Random programs produce the same results and errors as in redis-server.
 func TestRandomProgramsMatchRedis(t *testing.T) {
-	if *seed == 0 {
-		*seed = time.Now().UnixNano()
-	}
-	t.Logf("-seed %d", *seed)
-	a := &generator{Rand: rand.New(rand.NewPCG(uint64(*seed), 0))}
+	a := &generator{Rand: testkit.Rand(t)}
 	redis := testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	interp := newInterpreter(t, runner)
 	wrong := 0

@@ -4,15 +4,14 @@ import (
 	"bytes"
 	"errors"
 	"math"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/redis/rdb"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 var kinds = map[string]rdb.Kind{"string": rdb.String, "list": rdb.List, "set": rdb.Set, "zset": rdb.SortedSet, "hash": rdb.Hash}
@@ -120,9 +119,7 @@ func TestCorruptPayloadsAreRejected(t *testing.T) {
 
 // Arbitrary elements survive a round trip.
 func TestPayloadRoundTrip(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := testkit.Rand(t)
 	text := func() []byte {
 		b := make([]byte, []int{0, 1, 20, 63, 64, 16383, 16384, 70000}[rnd.IntN(8)])
 		for i := range b {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 func emptyStream() *collection.Stream {
@@ -95,9 +96,7 @@ func randomStream(rnd *rand.Rand, n int) *collection.Stream {
 
 // P1: A stream of any size survives a full sync, whose commands each have a bounded cost.
 func TestStreamSurvivesFileAndCommands(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := testkit.Rand(t)
 	for _, c := range []struct{ entries, partSize, minCommands int }{{0, 0, 1}, {0, 1, 1}, {5, 1, 1}, {300, 1, 3}, {4000, 0, 5}, {4000, 32 << 10, 5}} {
 		want := randomStream(rnd, c.entries)
 		var b bytes.Buffer

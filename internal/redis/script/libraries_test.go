@@ -3,22 +3,17 @@ package script_test
 import (
 	"flag"
 	"math"
-	"math/rand/v2"
 	"regexp"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/script"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-var (
-	seed    = flag.Int64("seed", 0, "seed for the library call generator")
-	scripts = flag.Int("scripts", 200, "number of scripts to generate, with 100 calls each")
-)
+var scripts = flag.Int("scripts", 200, "number of scripts to generate, with 100 calls each")
 
 // prelude is prepended to every script. It defines helpers and resets the settings that Redis
 // preserves between scripts.
@@ -60,13 +55,10 @@ local out = {}
 
 // Every library function returns the same results as in Redis, including for invalid arguments.
 func TestLibrariesMatchRedis(t *testing.T) {
-	if *seed == 0 {
-		*seed = time.Now().UnixNano()
-	}
 	if testkit.Full() {
 		*scripts *= 100
 	}
-	s := generator{rand.New(rand.NewPCG(uint64(*seed), 0))}
+	s := generator{testkit.Rand(t)}
 	c := testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	engine := script.New(testkit.OracleVersion)
 	wrong, rounded, numbers := 0, 0, 0
@@ -80,7 +72,7 @@ func TestLibrariesMatchRedis(t *testing.T) {
 		code += "return out"
 		reply, err := c.Do("EVAL", code, "0")
 		if err != nil || reply.Err() != nil || len(reply.Elems) != len(calls) {
-			t.Fatalf("redis-server: %v, %v (seed %d)\n%s", err, reply, *seed, code)
+			t.Fatalf("redis-server: %v, %v\n%s", err, reply, code)
 		}
 		results := evaluate(t, engine, code)
 		for i, call := range calls {
@@ -100,9 +92,9 @@ func TestLibrariesMatchRedis(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("%d of %d math results differ in the last digit (seed %d)", rounded, numbers, *seed)
+	t.Logf("%d of %d math results differ in the last digit", rounded, numbers)
 	if wrong > 0 {
-		t.Fatalf("%d of %d calls differ (seed %d)", wrong, *scripts*100, *seed)
+		t.Fatalf("%d of %d calls differ", wrong, *scripts*100)
 	}
 	if rounded > numbers/50 {
 		t.Error("more than 2% of the math results differ in the last digit")

@@ -2,17 +2,12 @@ package differential
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
-	"math/rand/v2"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/dice"
 )
-
-// Seed seeds the random commands. Set it with -dice to reproduce a failure.
-var Seed = flag.Uint64("dice", rand.Uint64(), "seed for the random commands that are compared with redis-server")
 
 // CommandsPerRound is the number of commands in a round. After each round, the datasets are
 // compared and flushed.
