@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
@@ -35,7 +36,7 @@ func faultySpecs() []*command.Spec {
 func TestReadsThatPanicAreAnswered(t *testing.T) {
 	t.Parallel()
 	const internal = "!ERR internal error"
-	var log logBuffer
+	var log testkit.LogBuffer
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
 		c.Log = slog.New(slog.NewTextHandler(&log, nil))
 	})
@@ -59,7 +60,7 @@ func TestReadsThatPanicAreAnswered(t *testing.T) {
 	}
 	p.want("FAULTYALL", internal)
 	p.want("GET k", "x")
-	if text := log.text(); strings.Count(text, "panic_test.go:") != 5 {
+	if text := log.String(); strings.Count(text, "panic_test.go:") != 5 {
 		t.Errorf("want five logged panics, got: %s", text)
 	}
 	if in := w.fsm.Stats().Panics; in != 2 {

@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
@@ -130,23 +130,6 @@ func TestRemovingPasswordAdmitsConnectedClients(t *testing.T) {
 	p.want("GET a", "null")
 }
 
-type logBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *logBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *logBuffer) text() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
-}
-
 // Keys, values and passwords never appear in logs, CLIENT LIST, INFO or metrics, even after errors.
 func TestNoUserDataInLogsListsOrMetrics(t *testing.T) {
 	t.Parallel()
@@ -156,7 +139,7 @@ func TestNoUserDataInLogsListsOrMetrics(t *testing.T) {
 			Name: "fault", Arity: -1, Group: "server",
 			Do: command.Locally(func(_ command.Conn, args [][]byte) resp.Value { panic("cannot store " + string(args[1])) }),
 		}
-		var log logBuffer
+		var log testkit.LogBuffer
 		r := startInMemory(t, withPassword, func(c *respserver.Config) {
 			c.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 			c.CommandTimeout = 500 * time.Millisecond
@@ -206,7 +189,7 @@ func TestNoUserDataInLogsListsOrMetrics(t *testing.T) {
 		large.want("AUTH sesame", "OK")
 		large.sendBytes([]byte("*2\r\n$9\r\n" + secret + "\r\n$1048570\r\n"))
 		large.wantClosed()
-		if text := log.text(); strings.Contains(text, secret) || strings.Contains(text, "sesame") || !strings.Contains(text, "panic") {
+		if text := log.String(); strings.Contains(text, secret) || strings.Contains(text, "sesame") || !strings.Contains(text, "panic") {
 			t.Errorf("log: %s", text)
 		}
 		for name := range gather(t, r) {

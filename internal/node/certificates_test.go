@@ -1,7 +1,6 @@
 package node
 
 import (
-	"crypto/tls"
 	"net"
 	"os"
 	"path/filepath"
@@ -24,26 +23,6 @@ func securePorts(first int, certs string) []string {
 	)
 }
 
-func dialTLS(t *testing.T, addr net.Addr, cfg *tls.Config) (*testkit.Client, error) {
-	t.Helper()
-	conn, err := (&tls.Dialer{Config: cfg}).DialContext(t.Context(), "tcp", addr.String())
-	if err != nil {
-		return nil, err
-	}
-	c := testkit.NewClient(conn, soon)
-	t.Cleanup(func() { _ = c.Close() })
-	return c, nil
-}
-
-func mustDialTLS(t *testing.T, addr net.Addr, cfg *tls.Config) *testkit.Client {
-	t.Helper()
-	c, err := dialTLS(t, addr, cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return c
-}
-
 // CONFIG SET rejects unusable TLS files and changes nothing. Valid files apply to new connections,
 // and existing connections stay open.
 func TestCertificatesCanBeChanged(t *testing.T) {
@@ -51,7 +30,7 @@ func TestCertificatesCanBeChanged(t *testing.T) {
 	ca, dir := authority.New(t), t.TempDir()
 	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	i := openReady(t, Config{Directives: localConfig(t, securePorts(testkit.Ports(t), dir)...)})
-	c := mustDialTLS(t, i.DataAddr(), ca.Client(t))
+	c := testkit.MustDialTLS(t, i.DataAddr().String(), ca.Client(t))
 	if _, err := c.Do("CONFIG", "SET", "tls-cert-file", filepath.Join(dir, authority.CAFile)); err == nil || !strings.Contains(err.Error(), "Unable to update TLS configuration") {
 		t.Errorf("CONFIG SET with a mismatched certificate: %v", err)
 	}
@@ -59,7 +38,7 @@ func TestCertificatesCanBeChanged(t *testing.T) {
 	other := t.TempDir()
 	next.Write(t, other, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	c.MustDo(t, append([]string{"CONFIG", "SET"}, authority.Directives(other)...)...)
-	mustDialTLS(t, i.DataAddr(), next.Client(t)).MustDo(t, "PING")
+	testkit.MustDialTLS(t, i.DataAddr().String(), next.Client(t)).MustDo(t, "PING")
 	c.MustDo(t, "PING")
 }
 
@@ -94,11 +73,7 @@ func TestClientsReceiveMatchingPorts(t *testing.T) {
 	master := waitMaster(t, all...)
 	next := others(all, master)[0]
 	secure := func(port int) *testkit.Client {
-		conn, err := (&tls.Dialer{Config: ca.Client(t)}).DialContext(t.Context(), "tcp", testkit.Loopback(port))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return testkit.NewClient(conn, soon)
+		return testkit.MustDialTLS(t, testkit.Loopback(port), ca.Client(t))
 	}
 	port := func(m *member, tls bool) string {
 		if tls {
@@ -156,8 +131,8 @@ func TestStalledHandshakesDoNotDelayClients(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	mustDialTLS(t, i.DataAddr(), known).MustDo(t, "PING")
-	mustDialTLS(t, i.SentinelAddr(), known).MustDo(t, "PING")
+	testkit.MustDialTLS(t, i.DataAddr().String(), known).MustDo(t, "PING")
+	testkit.MustDialTLS(t, i.SentinelAddr().String(), known).MustDo(t, "PING")
 	if n := i.node.sockets.failedHandshakes(); n > 0 {
 		t.Errorf("the clients were served only after %d stalled handshakes had ended", n)
 	}

@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -97,7 +96,7 @@ func TestClusterPortWithTLS(t *testing.T) {
 	m := single(t, append(authority.Directives(dir),
 		"cluster-client-port", strconv.Itoa(first), "cluster-client-tls-port", strconv.Itoa(first+1))...)
 	plain := testkit.MustDial(t, testkit.Loopback(m.cfg.ClusterClientPort))
-	secure := mustDialTLS(t, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: first + 1}, ca.Client(t))
+	secure := testkit.MustDialTLS(t, testkit.Loopback(first+1), ca.Client(t))
 	secure.MustDo(t, "SET", "foo", "1")
 	if a, b := slotsOf(t, plain), slotsOf(t, secure); a[0] != int64(first) || b[0] != int64(first+1) {
 		t.Errorf("without TLS %v, with TLS %v", a, b)

@@ -11,7 +11,6 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -50,7 +49,7 @@ type member struct {
 	tb  testing.TB
 	cfg config.Config
 
-	log   *logBuffer
+	log   *testkit.LogBuffer
 	node  *Node // replaced on every start
 	stop  context.CancelFunc
 	ended chan error // receives the result of serve
@@ -136,28 +135,8 @@ func (m *member) start() {
 
 // logger returns a logger that writes to the test's output and to m.log.
 func (m *member) logger() *slog.Logger {
-	m.log = &logBuffer{out: m.tb.Output()}
-	return slog.New(slog.NewTextHandler(m.log, nil)).With("node", m.cfg.NodeID)
-}
-
-// logBuffer records a node's log. It is safe for concurrent use.
-type logBuffer struct {
-	out  io.Writer
-	mu   sync.Mutex
-	text strings.Builder // guarded by mu
-}
-
-func (j *logBuffer) Write(line []byte) (int, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.text.Write(line)
-	return j.out.Write(line)
-}
-
-func (j *logBuffer) String() string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.text.String()
+	m.log = new(testkit.LogBuffer)
+	return slog.New(slog.NewTextHandler(io.MultiWriter(m.log, m.tb.Output()), nil)).With("node", m.cfg.NodeID)
 }
 
 // halt stops the node as a signal would, and checks that it exits without error.

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -131,6 +132,17 @@ func MustDial(tb testing.TB, addr string) *Client {
 	}
 	tb.Cleanup(func() { _ = c.Close() })
 	return c
+}
+
+// MustDialTLS is like MustDial for a TLS port. It also fails the test if the handshake fails.
+func MustDialTLS(tb testing.TB, addr string, cfg *tls.Config) *Client {
+	tb.Helper()
+	conn, err := (&tls.Dialer{Config: cfg}).DialContext(tb.Context(), "tcp", addr)
+	if err != nil {
+		tb.Fatalf("connect: %v", err)
+	}
+	tb.Cleanup(func() { _ = conn.Close() })
+	return NewClient(conn, time.Minute)
 }
 
 // Close closes the connection.

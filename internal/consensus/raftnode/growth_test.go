@@ -418,14 +418,14 @@ func TestMemberStaysInItsCluster(t *testing.T) {
 		m := c.start("n2")
 		c.awaitVoters("n1", "n2")
 		c.kill("n2")
-		log := new(logBuffer)
+		log := new(testkit.LogBuffer)
 		m.cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
 		m.cfg.Discover = func(context.Context) (bootstrap.JoinTarget, error) {
 			return bootstrap.JoinTarget{Addrs: []string{"127.0.0.1:1"}, Cluster: "another"}, nil
 		}
 		c.start("n2")
 		c.awaitVoters("n1", "n2")
-		c.eventually("a warning", func() bool { return log.has("points to a node of a different cluster") })
+		c.eventually("a warning", func() bool { return log.Contains("points to a node of a different cluster") })
 	})
 }
 

@@ -1,7 +1,6 @@
 package raftnode_test
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -10,12 +9,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // awaitSecret waits until all running nodes have only the given secret.
@@ -241,30 +240,12 @@ func TestRemovingMemberRetiresOldSecret(t *testing.T) {
 	})
 }
 
-// logBuffer collects log output. It is safe for concurrent use.
-type logBuffer struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *logBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *logBuffer) has(text string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return bytes.Contains(l.text.Bytes(), []byte(text))
-}
-
 // Without a configured secret, nodes derive one from their password on first start. If the password
 // changes later, they only log a warning.
 func TestSecretIsDerivedOnce(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
-		log := new(logBuffer)
+		log := new(testkit.LogBuffer)
 		password := "pass word"
 		c := startCluster(t, func(cfg *raftnode.Config) {
 			cfg.Secret, cfg.Password = "", password
@@ -278,8 +259,8 @@ func TestSecretIsDerivedOnce(t *testing.T) {
 		c.start(out.id)
 		c.put("k", "2")
 		c.awaitValue(out, "k", "2")
-		c.eventually("a warning", func() bool { return log.has("was not derived from the current masterauth") })
-		if log.has("pass word") || log.has("=edited") || log.has(c.leader().node.Secret()) {
+		c.eventually("a warning", func() bool { return log.Contains("was not derived from the current masterauth") })
+		if log.Contains("pass word") || log.Contains("=edited") || log.Contains(c.leader().node.Secret()) {
 			t.Error("the log contains a secret")
 		}
 		if info, err := os.Stat(filepath.Join(out.cfg.Dir, "secret.json")); err != nil || info.Mode().Perm() != 0o600 {

@@ -8,8 +8,6 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -44,7 +42,7 @@ type member struct {
 	cfg config.Config
 
 	// These fields are replaced on every start.
-	log     *logBuffer
+	log     *testkit.LogBuffer
 	node    *node.Instance
 	monitor *monitor.Monitor
 	table   *command.Table
@@ -176,26 +174,6 @@ func (m *member) must(args ...string) {
 
 // logger returns a logger that writes to the test's output and to m.log.
 func (m *member) logger() *slog.Logger {
-	m.log = &logBuffer{out: m.tb.Output()}
-	return slog.New(slog.NewTextHandler(m.log, nil)).With("node", m.cfg.NodeID)
-}
-
-// logBuffer records a node's log. It is safe for concurrent use.
-type logBuffer struct {
-	out  io.Writer
-	mu   sync.Mutex
-	text strings.Builder // guarded by mu
-}
-
-func (j *logBuffer) Write(line []byte) (int, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.text.Write(line)
-	return j.out.Write(line)
-}
-
-func (j *logBuffer) String() string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.text.String()
+	m.log = new(testkit.LogBuffer)
+	return slog.New(slog.NewTextHandler(io.MultiWriter(m.log, m.tb.Output()), nil)).With("node", m.cfg.NodeID)
 }

@@ -29,26 +29,6 @@ func securePorts(first int, certs string) []string {
 	)
 }
 
-func dialTLS(t *testing.T, addr net.Addr, cfg *tls.Config) (*testkit.Client, error) {
-	t.Helper()
-	conn, err := (&tls.Dialer{Config: cfg}).DialContext(t.Context(), "tcp", addr.String())
-	if err != nil {
-		return nil, err
-	}
-	c := testkit.NewClient(conn, soon)
-	t.Cleanup(func() { _ = c.Close() })
-	return c, nil
-}
-
-func mustDialTLS(t *testing.T, addr net.Addr, cfg *tls.Config) *testkit.Client {
-	t.Helper()
-	c, err := dialTLS(t, addr, cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return c
-}
-
 func withoutCertificate(cfg *tls.Config) *tls.Config {
 	cfg = cfg.Clone()
 	cfg.Certificates = nil
@@ -63,7 +43,7 @@ func TestAllPortsWithTLS(t *testing.T) {
 	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	i := single(t, securePorts(testkit.Ports(t), dir)...).node
 	known := ca.Client(t)
-	data := mustDialTLS(t, i.DataAddr(), known)
+	data := testkit.MustDialTLS(t, i.DataAddr().String(), known)
 	data.MustDo(t, "SET", "k", "v")
 	_, port, _ := net.SplitHostPort(i.DataAddr().String())
 	info := testkit.ParseInfo(string(data.MustDo(t, "INFO").Text))
@@ -75,15 +55,13 @@ func TestAllPortsWithTLS(t *testing.T) {
 			t.Errorf("INFO reports %s:%s, want a year", name, info[name])
 		}
 	}
-	if got := mustDialTLS(t, i.SentinelAddr(), known).MustDo(t, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster").Strings(); strings.Join(got, ":") != i.DataAddr().String() {
+	if got := testkit.MustDialTLS(t, i.SentinelAddr().String(), known).MustDo(t, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster").Strings(); strings.Join(got, ":") != i.DataAddr().String() {
 		t.Errorf("the Sentinel port reports %q, want %s", got, i.DataAddr())
 	}
 	for name, addr := range map[string]net.Addr{"data": i.DataAddr(), "sentinel": i.SentinelAddr()} {
 		// In TLS 1.3, the client finishes its handshake before it learns of the rejection.
-		if c, err := dialTLS(t, addr, withoutCertificate(known)); err == nil {
-			if _, err := c.Do("PING"); err == nil {
-				t.Errorf("%s: a client without a certificate is served", name)
-			}
+		if _, err := testkit.MustDialTLS(t, addr.String(), withoutCertificate(known)).Do("PING"); err == nil {
+			t.Errorf("%s: a client without a certificate is served", name)
 		}
 	}
 	for _, page := range []struct {
@@ -138,6 +116,7 @@ func openTLSNode(t *testing.T, dir string, directives ...string) []tlsPort {
 // selfSigned uses openssl to create a self-signed certificate and returns its directory.
 func selfSigned(t *testing.T, newKey string) string {
 	t.Helper()
+	testkit.Need(t, "openssl")
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec", fmt.Sprintf(
 		"openssl req -x509 -nodes -subj /CN=test -newkey %s -keyout %s -out %s; cp %[3]s %s",
 		newKey, authority.KeyFile, authority.CertFile, authority.CAFile))
