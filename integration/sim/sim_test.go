@@ -30,7 +30,7 @@ func TestFixedSeedsPassAndReplay(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Run("mutants have candidates", func(t *testing.T) { checkCandidates(t, plans) })
-	trials, twice := harness.Pick(mostVaried(plans, 6), sequence(1, 200)), harness.Pick(1, 50)
+	trials, twice := harness.Pick(coveringSeeds(plans, 6), sequence(1, 200)), harness.Pick(1, 50)
 	var sum summary
 	for r := range s.search(t.Context(), trials[:twice], true) {
 		sum.add(&r)
@@ -49,9 +49,9 @@ func TestFixedSeedsPassAndReplay(t *testing.T) {
 	}
 }
 
-// mostVaried selects n seeds that together cover as many scenarios and workloads as possible, and
+// coveringSeeds selects n seeds that together cover as many scenarios and workloads as possible, and
 // then as many settings and kinds of faults.
-func mostVaried(plans []report.Run, n int) (trials []trial) {
+func coveringSeeds(plans []report.Run, n int) (trials []trial) {
 	covered := map[string]bool{}
 	gain := func(p report.Run) (features map[string]bool, score int) {
 		features = map[string]bool{}

@@ -299,7 +299,7 @@ func (c *Compactor) snapshot(r *raft.Raft, limit int64, done func(error)) {
 		if c.observe != nil {
 			c.observe(took, err)
 		}
-		<-c.busy // last, so that whoever sees the snapshot end also sees its result
+		<-c.busy // released last, so that the result is visible once the snapshot has finished
 		done(err)
 	})
 }
