@@ -35,9 +35,11 @@ var setGenerators = []generator{
 }
 
 // hllGenerators generate HyperLogLog commands. Single-key PFCOUNT is omitted because it modifies
-// the value in Redis.
+// the value in Redis. A PFADD of several elements uses a key that string commands never corrupt,
+// because Redis keeps the first elements if a later one fails.
 var hllGenerators = []generator{func(d Dice) []string {
-	return d.expand("p", d.pick("PFADD k", "PFADD k v", "PFADD k v v v", "PFCOUNT k k", "PFCOUNT k k k", "PFMERGE k", "PFMERGE k k", "PFMERGE k k k"))
+	return d.expand("p", d.pick("PFADD k", "PFADD k v", "PFADD intact v v v", "PFCOUNT k k", "PFCOUNT k k k",
+		"PFMERGE k", "PFMERGE k k", "PFMERGE k intact", "PFMERGE k k k"))
 }}
 
 // sortGenerators generate SORT commands with a deterministic result order. ALPHA is used only with
