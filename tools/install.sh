@@ -2,7 +2,7 @@
 # Installs the missing dependencies of a group of tests: tools/install.sh GROUP...
 #
 # Self-contained programs are unpacked into the user's cache directory, where the tests find them.
-# Only interpreters and their libraries are installed system-wide, which requires root or sudo. No
+# The others, such as interpreters, are installed system-wide, which requires root or sudo. No
 # service is enabled or started.
 set -euo pipefail
 cd "$(dirname "$0")/.."

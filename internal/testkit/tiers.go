@@ -10,8 +10,8 @@ import (
 // Full reports whether tests run at full length (HOLDFAST_FULL=1), as in "make test-full".
 func Full() bool { return os.Getenv("HOLDFAST_FULL") != "" }
 
-// Seed returns and logs the seed for a randomized test. The seed is fixed, so that a change is never
-// rejected by chance, except in full runs, which search for new failures. TESTKIT_SEED overrides it.
+// Seed returns and logs the seed for a randomized test. Full runs use a random seed to find new
+// failures; other runs use a fixed seed, so that they are repeatable. TESTKIT_SEED overrides both.
 func Seed(tb testing.TB) uint64 {
 	tb.Helper()
 	seed := uint64(1)
@@ -34,7 +34,7 @@ func Rand(tb testing.TB) *rand.Rand {
 }
 
 // SkipIfShort excludes the test from "make test", which passes -short. Use it for a test that is
-// slow or that needs more than Redis, if a short test covers the same capability.
+// a slow variation of a short test, or that needs a program that "make test" does not install.
 func SkipIfShort(tb testing.TB) {
 	tb.Helper()
 	if testing.Short() {

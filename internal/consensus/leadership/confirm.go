@@ -1,6 +1,6 @@
 // Package leadership confirms that this node is still the leader, which makes reads linearizable. A
-// Confirmer proves it with a probe round. A Lease avoids the round by relying on the Promise that
-// every voter keeps.
+// Confirmer checks leadership with a probe round. A Lease avoids the round by relying on each
+// voter's Promise not to elect another leader while the lease is valid.
 package leadership
 
 import (

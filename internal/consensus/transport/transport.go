@@ -1,5 +1,5 @@
 // Package transport carries Raft's RPCs between nodes. It is the only place where they can be
-// delayed, altered or refused, so the workarounds for defects of hashicorp/raft are here.
+// delayed, altered or refused, so it contains the workarounds for bugs in hashicorp/raft.
 package transport
 
 import (

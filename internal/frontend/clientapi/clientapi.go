@@ -1,4 +1,4 @@
-// Package clientapi implements the CLIENT subcommands that act on all of a server's connections.
+// Package clientapi implements the CLIENT subcommands that inspect or control connections.
 package clientapi
 
 import (
