@@ -2,13 +2,14 @@ package raftlog
 
 import (
 	"errors"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // gatedStore blocks each append until it receives a value from gate.
@@ -185,14 +186,15 @@ func TestWriteBehindAgreesWithModel(t *testing.T) {
 	}()
 	last := uint64(1)
 	var waiters sync.WaitGroup
+	rnd := testkit.Rand(t)
 	for range 2000 {
-		batch := entries(last+1, last+1+rand.Uint64N(4))
-		if rand.IntN(10) == 0 {
+		batch := entries(last+1, last+1+rnd.Uint64N(4))
+		if rnd.IntN(10) == 0 {
 			batch[0].Type = raft.LogBarrier
 		}
 		must(t, s.StoreLogs(batch))
 		last = batch[len(batch)-1].Index
-		index := 1 + rand.Uint64N(last)
+		index := 1 + rnd.Uint64N(last)
 		waiters.Go(func() {
 			if err := s.Await(index); err != nil || g.last.Load() < index {
 				t.Errorf("Await(%d) returned %v, durable up to %d", index, err, g.last.Load())

@@ -1,11 +1,11 @@
 package decimal_test
 
 import (
-	"math/rand/v2"
 	"strconv"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/redis/decimal"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // Parse accepts exactly the strings that strconv.FormatInt produces.
@@ -15,8 +15,9 @@ func TestParseAcceptsOnlyCanonicalForm(t *testing.T) {
 		"9223372036854775807", "9223372036854775808", "-9223372036854775808", "-9223372036854775809",
 		"9999999999999999999", "18446744073709551617", "99999999999999999999",
 	}
+	rnd := testkit.Rand(t)
 	for range 1000 {
-		inputs = append(inputs, strconv.FormatInt(int64(rand.Uint64()>>rand.UintN(64)), 10))
+		inputs = append(inputs, strconv.FormatInt(int64(rnd.Uint64()>>rnd.UintN(64)), 10))
 	}
 	for _, text := range inputs {
 		want, err := strconv.ParseInt(text, 10, 64)

@@ -2,12 +2,12 @@ package latency_test
 
 import (
 	"math"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/redis/latency"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // distributionOf splits the durations between two histograms and then merges the histograms.
@@ -23,11 +23,12 @@ func distributionOf(all []time.Duration) (s latency.Distribution) {
 
 // For any input, a reported percentile exceeds the exact value by at most 1/16.
 func TestPercentileErrorIsBounded(t *testing.T) {
+	rnd := testkit.Rand(t)
 	for range 200 {
-		all := make([]time.Duration, 1+rand.IntN(1000))
+		all := make([]time.Duration, 1+rnd.IntN(1000))
 		for i := range all {
 			// Between 1 ns and 1 minute.
-			all[i] = time.Duration(math.Exp(rand.Float64() * math.Log(60e9)))
+			all[i] = time.Duration(math.Exp(rnd.Float64() * math.Log(60e9)))
 		}
 		s := distributionOf(all)
 		slices.Sort(all)

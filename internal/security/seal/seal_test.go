@@ -7,18 +7,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // A record can be opened only with the key and context it was sealed with. Sealing the same
 // plaintext twice produces different records.
 func TestRecordRequiresKeyAndContext(t *testing.T) {
 	key, context := NewKey(), []byte("entry 7")
+	rnd := testkit.Rand(t)
 	for _, plain := range []string{"", "token", strings.Repeat("long ", 10_000)} {
 		record := key.Seal([]byte("before"), []byte(plain), context)
 		if !bytes.HasPrefix(record, []byte("before")) {
@@ -37,7 +39,7 @@ func TestRecordRequiresKeyAndContext(t *testing.T) {
 			"another context": func(r []byte) ([]byte, error) { return key.Open(r, []byte("entry 8")) },
 			"truncated":       func(r []byte) ([]byte, error) { return key.Open(r[:len(r)-1], context) },
 			"modified": func(r []byte) ([]byte, error) {
-				r[rand.IntN(len(r))] ^= 1 << rand.IntN(8)
+				r[rnd.IntN(len(r))] ^= 1 << rnd.IntN(8)
 				return key.Open(r, context)
 			},
 		} {

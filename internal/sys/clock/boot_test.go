@@ -132,14 +132,15 @@ func TestBootClockConcurrentReads(t *testing.T) {
 			}
 		})
 	}
+	rnd := rand.New(rand.NewPCG(1, 0)) // testkit imports this package
 	for i := range 100_000 {
 		switch {
 		case i%500 == 0:
-			m.pass(0, time.Duration(1+rand.Int64N(int64(time.Second))), 0)
+			m.pass(0, time.Duration(1+rnd.Int64N(int64(time.Second))), 0)
 		case i%700 == 0:
 			m.pass(0, 0, time.Duration(1+i%3)*time.Hour-2*time.Hour)
 		default:
-			m.pass(time.Duration(rand.Int64N(int64(tolerance/4))), 0, 0)
+			m.pass(time.Duration(rnd.Int64N(int64(tolerance/4))), 0, 0)
 		}
 	}
 	end.Store(true)
