@@ -67,15 +67,15 @@ test: install-base ## test every capability once; needs no root (10 minutes)
 
 ci: lint test race libraries ## run what every change must pass (25 minutes)
 
-# The other packages are single-threaded.
-CONCURRENT := . ./cmd/... ./holdfasttest ./raftfsm ./respserver ./sentinelapi ./store ./internal/redis/pubsub \
-	$(addprefix ./internal/,$(addsuffix /...,config consensus frontend ha migrate node ops security sys))
+# The other packages start no goroutines.
+CONCURRENT := . ./cmd/... ./holdfasttest ./raftfsm ./respserver ./sentinelapi ./store \
+	$(addprefix ./internal/,$(addsuffix /...,config consensus frontend ha migrate node ops redis/lua redis/pubsub security sys))
 
 race: install-base ## run the tests of concurrent packages with the race detector
 	CGO_ENABLED=1 $(TEST) -short -race $(CONCURRENT)
 
 libraries: install-base install-libraries ## test the popular client and session libraries
-	$(TEST) ./integration/clients ./integration/sessions
+	$(TEST) ./integration/clients ./integration/sessions ./store/ownerpath
 
 # Each area is a package in integration/.
 AREAS := chaos clients compat deploy durability failover membership migration operations security sessions sim standby
