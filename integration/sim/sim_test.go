@@ -49,7 +49,7 @@ func TestFixedSeedsPassAndReplay(t *testing.T) {
 	}
 }
 
-// coveringSeeds selects n seeds that together cover as many scenarios and workloads as possible, and
+// coveringSeeds selects n seeds that cover as many scenarios and workloads as possible, and
 // then as many settings and kinds of faults.
 func coveringSeeds(plans []report.Run, n int) (trials []trial) {
 	covered := map[string]bool{}

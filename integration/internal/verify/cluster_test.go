@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast/holdfast/holdfasttest"
 	"github.com/holdfast/holdfast/integration/internal/verify"
-
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
