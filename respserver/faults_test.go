@@ -129,6 +129,7 @@ func TestWriteOutcomesAreAccurateUnderFaults(t *testing.T) {
 		var clients sync.WaitGroup
 		for i := range histories {
 			p, own := w.dial(t), rand.New(rand.NewPCG(seed, uint64(round*100+i)))
+			p.want("PING", "PONG") // a step-down closes only the connections already accepted
 			clients.Go(func() { histories[i].write(p, fmt.Sprintf("r%dc%d", round, i), own) })
 		}
 		before := w.Stats().Commands

@@ -253,47 +253,53 @@ func (c *swappableUsers) Users() *acl.Users { return c.Load() }
 // from that period stays valid only if the cluster has the same user and password.
 func TestLoginsAreCheckedWhenTheClustersUsersAreKnown(t *testing.T) {
 	t.Parallel()
-	interim, secret := respserver.PortUsers("").Interim(), respserver.PortUsers("secret")
-	users := new(swappableUsers)
-	users.Store(interim)
-	r := start(t, func(c *respserver.Config) { c.Users = users })
-	anonymous := r.dial(t)
-	anonymous.want("SET a b", "OK")
-	users.Store(secret)
-	anonymous.want("GET a", "!NOAUTH Authentication required.")
-	anonymous.wantClosed()
+	// With the fake clock, no tick closes the revoked connection before its next command.
+	synctest.Test(t, func(t *testing.T) {
+		interim, secret := respserver.PortUsers("").Interim(), respserver.PortUsers("secret")
+		users := new(swappableUsers)
+		users.Store(interim)
+		r := startInMemory(t, func(c *respserver.Config) { c.Users = users })
+		anonymous := r.dial(t)
+		anonymous.want("SET a b", "OK")
+		users.Store(secret)
+		anonymous.want("GET a", "!NOAUTH Authentication required.")
+		anonymous.wantClosed()
 
-	users.Store(secret.Interim())
-	valid := r.dial(t)
-	valid.want("AUTH secret", "OK")
-	users.Store(secret)
-	valid.want("GET a", "b")
-	// As in Redis, changing a password does not log anyone out.
-	users.Store(respserver.PortUsers("another"))
-	valid.want("GET a", "b")
+		users.Store(secret.Interim())
+		valid := r.dial(t)
+		valid.want("AUTH secret", "OK")
+		users.Store(secret)
+		valid.want("GET a", "b")
+		// As in Redis, changing a password does not log anyone out.
+		users.Store(respserver.PortUsers("another"))
+		valid.want("GET a", "b")
+	})
 }
 
 // P7: A node's user set is stale while the node is starting or partitioned from the master. A login
 // with an outdated password is revoked once the node catches up. Valid logins persist, as in Redis.
 func TestLoginWithStalePasswordIsRevoked(t *testing.T) {
 	t.Parallel()
-	for _, role := range []topology.Role{{Loading: true}, {}} {
-		users := new(swappableUsers)
-		users.Store(respserver.PortUsers("old"))
-		r := start(t, func(c *respserver.Config) { c.Users = users })
-		r.node.setRole(role)
-		stale := r.dial(t)
-		stale.want("AUTH old", "OK")
-		users.Store(respserver.PortUsers("new"))
-		valid := r.dial(t)
-		valid.want("AUTH new", "OK")
-		r.node.setRole(topology.Role{LinkUp: true})
-		stale.want("GET a", "!NOAUTH Authentication required.")
-		stale.wantClosed()
-		valid.want("GET a", "null")
-		users.Store(respserver.PortUsers("newer"))
-		valid.want("GET a", "null")
-	}
+	// With the fake clock, no tick closes the revoked connection before its next command.
+	synctest.Test(t, func(t *testing.T) {
+		for _, role := range []topology.Role{{Loading: true}, {}} {
+			users := new(swappableUsers)
+			users.Store(respserver.PortUsers("old"))
+			r := startInMemory(t, func(c *respserver.Config) { c.Users = users })
+			r.node.setRole(role)
+			stale := r.dial(t)
+			stale.want("AUTH old", "OK")
+			users.Store(respserver.PortUsers("new"))
+			valid := r.dial(t)
+			valid.want("AUTH new", "OK")
+			r.node.setRole(topology.Role{LinkUp: true})
+			stale.want("GET a", "!NOAUTH Authentication required.")
+			stale.wantClosed()
+			valid.want("GET a", "null")
+			users.Store(respserver.PortUsers("newer"))
+			valid.want("GET a", "null")
+		}
+	})
 }
 
 // P7: If a user is deleted and recreated with the same name, existing logins do not carry over.

@@ -177,7 +177,7 @@ func TestDisconnectedWaiterConsumesNothing(t *testing.T) {
 		p.sendBlocking(w.testServer, 1, "BLPOP k 0")
 		p.sendBytes([]byte(strings.Repeat("x", extra)))
 		_ = p.conn.Close()
-		eventually(t, "the waiter is removed", func() bool { return w.store.WaiterCount() == 0 })
+		eventually(t, "the waiter is removed", func() bool { return w.store.WaiterCount() == 0 && w.Stats().Blocked == 0 })
 		q.want("RPUSH k x", ":1")
 		q.want("LPOP k", "x")
 	}

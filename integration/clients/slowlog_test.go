@@ -29,12 +29,26 @@ with redis.Redis(host, int(port), decode_responses=True).monitor() as m:
     print("monitor", seen["db"], seen["command"])
 `
 
+// recordOneSpike runs a slow command and stops the latency monitor. It discards the other events,
+// such as slow log syncs on a busy machine.
+func recordOneSpike(t *testing.T, c *testkit.Client) {
+	t.Helper()
+	c.MustDo(t, "LATENCY", "RESET")
+	c.MustDo(t, "DEBUG", "SLEEP", "0.04")
+	c.MustDo(t, "CONFIG", "SET", "latency-monitor-threshold", "0")
+	for _, event := range c.MustDo(t, "LATENCY", "LATEST").Elems {
+		if name := string(event.Elems[0].Text); name != "command" {
+			c.MustDo(t, "LATENCY", "RESET", name)
+		}
+	}
+}
+
 // P8: redis-cli, redis-py and go-redis can parse the replies to SLOWLOG, LATENCY and MONITOR.
 func TestLibrariesParseSlowlogAndLatency(t *testing.T) {
 	t.Parallel()
 	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--enable-debug-command", "yes", "--latency-monitor-threshold", "30"}})
 	addr := c.Nodes[c.WaitMaster(harness.Timeout)].Addr()
-	testkit.MustDial(t, addr).MustDo(t, "DEBUG", "SLEEP", "0.04")
+	recordOneSpike(t, testkit.MustDial(t, addr))
 	_, port, _ := strings.Cut(addr, ":")
 
 	run := func(name string, args ...string) string {

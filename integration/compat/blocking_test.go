@@ -56,8 +56,8 @@ func TestBlockedClientsShareOneQueue(t *testing.T) {
 }
 
 // Jobs pushed after a forwarding replica was killed are not delivered to the workers that were
-// blocked on that replica. As in Redis, the first push may arrive before the master has noticed the
-// closed connection.
+// blocked on that replica. The master removes those workers as soon as it notices the closed
+// connection, without waiting for a timeout.
 func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 	t.Parallel()
 	const workers = 20
@@ -68,7 +68,15 @@ func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 		startBlocked(t, replica, "BRPOP", queues[0], "0")
 	}
 	survivor := startBlocked(t, c.Nodes[(at+2)%3], "BRPOP", queues[0], "0")
+	applied := func() string {
+		return testkit.ParseInfo(string(producer.MustDo(t, "INFO", "replication").Text))["master_repl_offset"]
+	}
+	producer.MustDo(t, "DEL", "barrier") // waits until the master has applied all earlier entries
+	before := applied()
 	replica.Kill9()
+	testkit.Eventually(t, harness.Timeout, "the master commits the removal of the workers", func() error {
+		return testkit.Check(applied() != before, "the log still ends at %s", before)
+	})
 	for i := range workers + 1 {
 		producer.MustDo(t, "LPUSH", queues[0], strconv.Itoa(i))
 	}
@@ -77,6 +85,9 @@ func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 	}
 	if r, err := survivor.Read(); err != nil || len(r.Elems) != 2 {
 		t.Errorf("the worker on the other replica got %s, %v", r, err)
+	}
+	if c.Nodes[at].LogContains("connected to an unresponsive node") {
+		t.Error("the master removed the workers only after a timeout")
 	}
 }
 

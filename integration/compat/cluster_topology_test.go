@@ -262,6 +262,7 @@ func TestOneShardLooksLikeRedisCluster(t *testing.T) {
 			var clients [2]*testkit.Client
 			var ids [2]*strings.Replacer
 			for i, s := range systems {
+				s.waitReplicated(t)
 				clients[i] = testkit.MustDial(t, s.addrs[at])
 				clients[i].MustDo(t, "HELLO", proto)
 				ids[i] = strings.NewReplacer("%0", s.id(t, 0), "%1", s.id(t, 1))
@@ -274,6 +275,18 @@ func TestOneShardLooksLikeRedisCluster(t *testing.T) {
 			}
 		}
 	}
+}
+
+// waitReplicated waits until the first replica has all of the master's keys in the slot of "foo".
+func (s *shard) waitReplicated(t testing.TB) {
+	t.Helper()
+	count := []string{"CLUSTER", "COUNTKEYSINSLOT", "12182"}
+	want := testkit.MustDial(t, s.addrs[0]).MustDo(t, count...).Int()
+	replica := testkit.MustDial(t, s.addrs[1])
+	testkit.Eventually(t, harness.Timeout, "the replica has the master's keys", func() error {
+		got := replica.MustDo(t, count...).Int()
+		return testkit.Check(got == want, "%d of %d keys", got, want)
+	})
 }
 
 // id returns the cluster node ID of node i.

@@ -71,7 +71,12 @@ func replicaLag(t testing.TB, m *testkit.Client, replicas []string) time.Duratio
 // write by another client must.
 func checkInvalidations(t testing.TB, c *testkit.Cluster, addr string) {
 	t.Helper()
-	testkit.MustDial(t, addr).MustDo(t, "CONFIG", "SET", "replica-mode", "forward")
+	admin := testkit.MustDial(t, addr)
+	admin.MustDo(t, "CONFIG", "SET", "replica-mode", "forward")
+	testkit.Eventually(t, harness.Timeout, "the replica starts forwarding", func() error {
+		_, err := admin.Do("SET", "forwarded", "v")
+		return err
+	})
 	client := dialCaching(t, addr)
 	for i := range 20 {
 		want := strconv.Itoa(i)

@@ -397,9 +397,10 @@ func replyTypes(r testkit.Reply) string {
 // clients but keep using the old ones to reach each other. Clients outside a container
 // network depend on this.
 func TestNewAddressIsAdvertisedAfterRestart(t *testing.T) {
+	t.Parallel()
 	files := make([]string, 3)
 	dir := t.TempDir()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{NodeArgs: func(i int) []string {
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{NodeArgs: func(i int) []string {
 		files[i] = filepath.Join(dir, strconv.Itoa(i))
 		if err := os.WriteFile(files[i], nil, 0o600); err != nil {
 			t.Fatal(err)
@@ -413,7 +414,7 @@ func TestNewAddressIsAdvertisedAfterRestart(t *testing.T) {
 	if err := os.WriteFile(files[i], []byte(directives), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code := n.Term(10 * time.Second); code != 0 {
+	if code := n.Term(harness.Timeout); code != 0 {
 		t.Fatalf("%s exited with code %d", n.ID, code)
 	}
 	n.Start()
@@ -437,8 +438,9 @@ func TestNewAddressIsAdvertisedAfterRestart(t *testing.T) {
 			return testkit.Check(shown && received, "%v\n%v", replicas, sentinels)
 		})
 	}
-	role := testkit.MustDial(t, c.Nodes[at].Addr()).MustDo(t, "ROLE")
-	if !strings.Contains(role.String(), `$"192.0.2.7" $"7000"`) {
-		t.Errorf("ROLE on the master = %v", role)
-	}
+	master := testkit.MustDial(t, c.Nodes[at].Addr())
+	testkit.Eventually(t, harness.Timeout, "ROLE on the master lists the new address", func() error {
+		role := master.MustDo(t, "ROLE")
+		return testkit.Check(strings.Contains(role.String(), `$"192.0.2.7" $"7000"`), "got %v", role)
+	})
 }

@@ -39,6 +39,7 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 			for i := range 2 * every { // enough writes to pass a checkpoint
 				m.MustDo(t, "SET", fmt.Sprint("k", i), "v")
 			}
+			writeUntil(t, m, "the corrupt node exits", func() error { return testkit.Check(!n.Running(), "still running") })
 			if code := n.WaitExit(harness.Timeout); code == 0 {
 				t.Error("corrupt node exited with code 0")
 			}
@@ -61,6 +62,19 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 	}
 }
 
+// writeUntil writes slowly until cond returns nil. A node skips a checkpoint while it is busy with
+// the previous one, so it may take further checkpoints before all nodes have one in common.
+func writeUntil(t testing.TB, m harness.Doer, what string, cond func() error) {
+	t.Helper()
+	testkit.Eventually(t, harness.Timeout, what, func() error {
+		err := cond()
+		if err != nil {
+			m.MustDo(t, "SET", "padding", "v")
+		}
+		return err
+	})
+}
+
 // waitDigestsAgree writes enough entries to pass a checkpoint and waits until all nodes agree on
 // the checkpoint's digest.
 func waitDigestsAgree(t testing.TB, c *testkit.Cluster, every int) {
@@ -69,7 +83,7 @@ func waitDigestsAgree(t testing.TB, c *testkit.Cluster, every int) {
 	for i := range 2 * every {
 		m.MustDo(t, "SET", fmt.Sprint("k", i), "z")
 	}
-	testkit.Eventually(t, harness.Timeout, "all nodes agree", func() error {
+	writeUntil(t, m, "all nodes agree", func() error {
 		var errs []error
 		for _, n := range c.Nodes {
 			r, err := harness.Query(n, "RAFT", "DIGEST")

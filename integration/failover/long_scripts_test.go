@@ -293,8 +293,17 @@ func TestThrottledScriptWaitsForItsClient(t *testing.T) {
 	admin, client := dialForScripts(t, n), dialForScripts(t, n)
 	testkit.Eventually(t, harness.Timeout, "a call is throttled", func() error {
 		_, _ = admin.Do("EVAL", text, "0", "loop") // the time limit aborts this call
-		if err := client.Send("EVAL", text, "0"); err != nil || !client.Readable(100*time.Millisecond) {
+		if err := client.Send("EVAL", text, "0"); err != nil {
 			return err
+		}
+		var blocked bool
+		testkit.Eventually(t, harness.Timeout, "the call blocks or returns", func() error {
+			info := testkit.ParseInfo(string(admin.MustDo(t, "INFO", "clients").Text))
+			blocked = info["blocked_clients"] == "1"
+			return testkit.Check(blocked || client.Readable(10*time.Millisecond), "not yet")
+		})
+		if blocked {
+			return nil
 		}
 		reply, _ := client.Read()
 		return fmt.Errorf("got %v", reply)

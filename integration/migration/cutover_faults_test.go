@@ -113,6 +113,7 @@ func TestFailedCutoverUnfencesNewRedisMaster(t *testing.T) {
 	h.awaitStatus("the cluster follows the new master", func(s map[string]string) bool {
 		return s["peer"] == next && s["halted"] == ""
 	})
+	redis.awaitReplicaDown(redis.addr())
 	h.run("cutover")
 	redis.awaitNamed(h.master().Addr())
 	book.check(h.master().Addr())

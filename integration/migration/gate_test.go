@@ -89,7 +89,7 @@ func (g *commandGate) forward(client net.Conn, addr string) {
 // forwardRequests returns when either side closes the connection, or after it has forwarded a held
 // command. It relies on a cluster sending its short administrative commands one at a time.
 func (g *commandGate) forwardRequests(client, server net.Conn) (held *heldCommand) {
-	buffer, named := make([]byte, 16<<10), false
+	buffer, name := make([]byte, 16<<10), ""
 	for held == nil {
 		n, err := client.Read(buffer)
 		if err != nil {
@@ -102,7 +102,12 @@ func (g *commandGate) forwardRequests(client, server net.Conn) (held *heldComman
 			}
 		}
 		command := strings.Join(words, " ")
-		if named = named || strings.Contains(command, "SETNAME holdfast-"); named {
+		if _, rest, ok := strings.Cut(command, "SETNAME holdfast-"); ok {
+			name = rest
+		}
+		// The replicator polls the offset every second, which must not be mistaken for a drain.
+		poll := strings.HasPrefix(name, "peer-") && strings.Contains(command, "INFO replication")
+		if name != "" && !poll {
 			held = g.match(command)
 		}
 		if held != nil {

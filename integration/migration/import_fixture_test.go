@@ -403,6 +403,26 @@ func (s *redisSource) awaitNamed(addr string) {
 	testkit.Eventually(s.t, harness.Timeout, "the Sentinels name "+addr, func() error { return s.checkNamed(addr) })
 }
 
+// awaitReplicaDown waits until all running Sentinels list addr as a replica that is down. Until
+// then, a dead server can appear healthy because its gate accepts connections, and a cutover would
+// fail to reach it.
+func (s *redisSource) awaitReplicaDown(addr string) {
+	s.t.Helper()
+	isDown := func(replica testkit.Reply) bool {
+		fields := replica.Map()
+		return string(fields["name"].Text) == addr && strings.Contains(string(fields["flags"].Text), "s_down")
+	}
+	for _, m := range s.Machines {
+		if !m.Running() {
+			continue
+		}
+		testkit.Eventually(s.t, deployment.HealthyTimeout, addr+" is flagged as down", func() error {
+			r, err := m.QuerySentinel("REPLICAS")
+			return testkit.Check(slices.ContainsFunc(r.Elems, isDown), "%v (%v)", r, err)
+		})
+	}
+}
+
 // fenceReplicas is the value of min-replicas-to-write on a fenced server.
 const fenceReplicas = "1000"
 

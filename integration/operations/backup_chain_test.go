@@ -201,9 +201,15 @@ func TestClonedDiskRaisesBackupAlarm(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "cp", "-a", n.DataDir, clone).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	saved := len(backupFiles(t, target, "log"))
 	n.AddArgs("--backup-to", target)
 	n.Start()
 	awaitStatus(t, n, 0, "")
+	// Status is healthy as soon as the master has found the existing backup.
+	testkit.Eventually(t, harness.Timeout, "the backup is ahead of the clone", func() error {
+		logs := backupFiles(t, target, "log")
+		return testkit.Check(len(logs) > saved && filepath.Ext(logs[saved]) != ".tmp", "log files: %q", logs)
+	})
 	restartWith(n, "--dir", clone)
 	awaitStatus(t, n, 1, "a different history")
 }

@@ -98,10 +98,18 @@ func (n *fullNode) fill(t *testing.T, bytes, size int) (rejected int) {
 func (n *fullNode) checkEviction(t *testing.T, policy string, maxMemory, size int) {
 	t.Helper()
 	n.master.MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(maxMemory), "maxmemory-policy", policy)
+	var info map[string]string
+	checkSize := func() error {
+		info = testkit.ParseInfo(string(n.master.MustDo(t, "INFO").Text))
+		used, _ := strconv.Atoi(info["used_memory_dataset"])
+		return testkit.Check(used <= maxMemory+(4<<20) && info["evicted_keys"] != "0",
+			"%s: dataset is %d bytes, %s keys evicted", policy, used, info["evicted_keys"])
+	}
+	// Existing data is evicted in the background, and rejected writes do not wait for that.
+	testkit.Eventually(t, harness.Timeout, "the excess is evicted", checkSize)
 	rejected := n.fill(t, 2*maxMemory, size)
-	info := testkit.ParseInfo(string(n.master.MustDo(t, "INFO").Text))
-	if used, _ := strconv.Atoi(info["used_memory_dataset"]); used > maxMemory+(4<<20) || info["evicted_keys"] == "0" {
-		t.Errorf("%s: dataset is %d bytes, %s keys evicted", policy, used, info["evicted_keys"])
+	if err := checkSize(); err != nil {
+		t.Error(err)
 	}
 	t.Logf("%s: %d writes rejected, %s keys evicted so far, peak %d MB", policy, rejected, info["evicted_keys"], harness.PeakRSS(t, n.Pid())>>20)
 }

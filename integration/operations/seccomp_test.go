@@ -39,16 +39,21 @@ func TestDeniedSystemCalls(t *testing.T) {
 				call.Errno = errno
 				c := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, OnDisk: true, Path: testkit.WithSyscallFilter(t, testkit.Binary(t), call.SyscallFilter)})
 				n := c.Nodes[0]
+				waitWarnings := func(want int) { // the log is written asynchronously
+					testkit.Eventually(t, harness.Timeout, "one warning per start", func() error {
+						got := n.LogLines("level=WARN", call.message)
+						return testkit.Check(call.message == "" || got == want, "%d warnings, want %d", got, want)
+					})
+				}
 				n.Start()
 				harness.DialMaster(t, c).MustDo(t, "SET", "k", "v")
+				waitWarnings(1)
 				n.Kill9()
 				n.Start()
 				if got := harness.DialMaster(t, c).MustDo(t, "GET", "k"); string(got.Text) != "v" {
 					t.Errorf("value after restart = %v", got)
 				}
-				if call.message != "" && n.LogLines("level=WARN", call.message) != 2 {
-					t.Errorf("%d warnings, want one per start", n.LogLines("level=WARN", call.message))
-				}
+				waitWarnings(2)
 			})
 		}
 	}

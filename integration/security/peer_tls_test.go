@@ -74,6 +74,11 @@ func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) 
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "later", value)
 
 	master.Kill9() // the remaining node could win an election only with the impostor's vote
+	// It may have won an earlier election, in which case it must now lose its quorum.
+	testkit.Eventually(t, harness.Timeout, other.ID+" is a replica", func() error {
+		role, err := testkit.Role(other.Addr())
+		return testkit.Check(role == "slave", "role %q, error %v", role, err)
+	})
 	for end := testkit.Now() + 2*time.Second; testkit.Now() < end; testkit.Pause(t.Context(), 50*time.Millisecond) {
 		for _, left := range []*testkit.Node{other, n} {
 			if role, err := testkit.Role(left.Addr()); err == nil && role == "master" {

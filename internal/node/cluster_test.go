@@ -224,7 +224,7 @@ func checkNoQuorum(t *testing.T, m *member) {
 		r, err := doAt(m.sentinel(), "SENTINEL", "CKQUORUM", "mymaster")
 		return testkit.Check(err != nil && strings.HasPrefix(err.Error(), "NOQUORUM 1 usable"), "%v, %v", r, err)
 	})
-	if role, err := testkit.Role(m.data()); err != nil || role != "slave" {
+	if role, err := m.role(); err != nil || role != "slave" {
 		t.Errorf("without quorum ROLE reports %s, %v", role, err)
 	}
 	if r, err := m.do("SET", "kept", "lost"); err == nil {
@@ -254,7 +254,10 @@ func TestReplicatedSettings(t *testing.T) {
 	if _, err := master.do("CONFIG", "SET", "proto-max-bulk-len", "2mb"); err != nil {
 		t.Fatal(err)
 	}
+	// CONFIG GET shows a limit before the data port enforces it, so wait for a later entry.
+	master.dial().MustDo(t, "SET", "later", "v")
 	for _, m := range all {
+		m.waitValue("later", "v")
 		testkit.Eventually(t, soon, "the setting reaches "+m.cfg.NodeID, func() error {
 			r, err := m.do("CONFIG", "GET", "proto-max-bulk-len")
 			return errors.Join(err, testkit.Check(string(r.Map()["proto-max-bulk-len"].Text) == "2097152", "got %v", r))

@@ -94,7 +94,6 @@ func TestNeedsPeerToBootstrap(t *testing.T) {
 func TestStartingNodeDoesNotLeaveCluster(t *testing.T) {
 	t.Parallel()
 	m := single(t)
-	// Poll, because the node becomes master before it is ready.
 	testkit.Eventually(t, soon, "an empty node may leave", m.node.checkLeave)
 	m.dial().MustDo(t, "ACL", "SETUSER", "app", "on")
 	if err := m.node.checkLeave(); err == nil || !strings.Contains(err.Error(), "app") {

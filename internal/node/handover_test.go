@@ -30,7 +30,7 @@ func TestStoppingMasterHandsOver(t *testing.T) {
 	rest := others(all, old)
 	next, err := (&testkit.Client{}), errors.New("no master")
 	for _, m := range rest {
-		if role, _ := testkit.Role(m.data()); role == "master" {
+		if role, _ := m.role(); role == "master" {
 			next, err = m.dial(), nil
 		}
 	}
@@ -292,7 +292,7 @@ func TestRaftTransfer(t *testing.T) {
 	if r, err := old.do("RAFT", "TRANSFER", to.node.members.Self().ID); err != nil || string(r.Text) != "OK" {
 		t.Fatalf("RAFT TRANSFER: %v, %v", r, err)
 	}
-	if role, err := testkit.Role(to.data()); err != nil || role != "master" {
+	if role, err := to.role(); err != nil || role != "master" {
 		t.Errorf("%v: the target has role %s", err, role)
 	}
 	waitHealthy(t, all)
@@ -314,6 +314,10 @@ func TestReplicaPriority(t *testing.T) {
 	}
 	lead := waitMaster(t, all...)
 	if lead != byID["n3"] {
+		testkit.Eventually(t, soon, "n3 is up to date", func() error {
+			acked, last := lead.node.raft.Acked("n3"), lead.node.raft.Stats().LastIndex
+			return testkit.Check(acked >= last, "it has acknowledged %d of %d entries", acked, last)
+		})
 		if _, err := lead.do("RAFT", "TRANSFER"); err != nil {
 			t.Fatal(err)
 		}
@@ -359,9 +363,10 @@ func TestMasterHandsOverBeforeDemotion(t *testing.T) {
 		t.Fatalf("RAFT DEMOTE: %v, %v", r, err)
 	}
 	next := waitMaster(t, others(all, old)...)
-	if got := old.node.handovers.Completed(); got != 1 {
-		t.Errorf("the old master has handed over %d times", got)
-	}
+	testkit.Eventually(t, soon, "the handover is counted", func() error {
+		got := old.node.handovers.Completed()
+		return testkit.Check(got == 1, "the old master has handed over %d times", got)
+	})
 	if v := next.node.raft.View(); len(v.Voters) != 2 || slices.Contains(v.Voters, id) {
 		t.Errorf("voters: %v", v.Voters)
 	}

@@ -88,6 +88,8 @@ func single(tb testing.TB, directives ...string) *member {
 	m := &member{tb: tb, cfg: *conf(tb, "n1", testkit.Ports(tb), directives...)}
 	m.start()
 	m.waitRole("master")
+	// The cluster view is updated after the role.
+	testkit.Eventually(tb, soon, "the node is ready", func() error { return m.node.status.Ready(tb.Context()) })
 	return m
 }
 
@@ -204,6 +206,24 @@ func (m *member) info() map[string]string {
 	return testkit.ParseInfo(string(r.Text))
 }
 
+// role returns the role that ROLE reports. Unlike testkit.Role, it tolerates a slow reply.
+func (m *member) role() (string, error) {
+	r, err := m.do("ROLE")
+	if err != nil {
+		return "", err
+	}
+	return string(r.Elems[0].Text), nil
+}
+
+// waitValue waits until the node has applied the write that sets key to want.
+func (m *member) waitValue(key, want string) {
+	m.tb.Helper()
+	testkit.Eventually(m.tb, soon, key+" reaches "+m.cfg.NodeID, func() error {
+		r, err := m.do("GET", key)
+		return errors.Join(err, testkit.Check(string(r.Text) == want, "got %v", r))
+	})
+}
+
 func (m *member) waitRole(want string) {
 	m.tb.Helper()
 	testkit.Eventually(m.tb, soon, m.cfg.NodeID+" is "+want, func() error {
@@ -251,6 +271,9 @@ func waitHealthy(tb testing.TB, all []*member) *member {
 		for _, m := range all {
 			if err := m.node.status.Ready(tb.Context()); err != nil {
 				return fmt.Errorf("%s: %w", m.cfg.NodeID, err)
+			}
+			if m.node.roles.Role().Loading { // the role is updated after the cluster view
+				return fmt.Errorf("%s is loading", m.cfg.NodeID)
 			}
 			if got := len(m.node.members.Committed()); got != len(all) {
 				return fmt.Errorf("%s has %d member records", m.cfg.NodeID, got)

@@ -171,6 +171,7 @@ func TestReplicasForwardPublishInPipelines(t *testing.T) {
 	master := waitMaster(t, all...)
 	master.dial().MustDo(t, "SET", "k", "v")
 	replica := others(all, master)[0]
+	replica.waitValue("k", "v")
 	sub, c := replica.listen("SUBSCRIBE", "c"), replica.dial()
 	var commands [][]string
 	for _, args := range []string{"GET k", "PUBLISH c 1", "SET k w", "PUBLISH c 2", "MULTI", "GET k", "PUBLISH c 3", "EXEC", "GET k"} {

@@ -13,7 +13,7 @@ import (
 // started from the new file has the same users.
 func TestRewrittenConfigPreservesUsers(t *testing.T) {
 	t.Parallel()
-	const before = "# of the team\nrequirepass first\nmasterauth m\n# the end\ntimeout 1\n"
+	const before = "# of the team\nrequirepass first\nmasterauth m\n# the end\ntimeout 600\n"
 	path := filepath.Join(t.TempDir(), "redis.conf")
 	if err := os.WriteFile(path, []byte(before), 0o640); err != nil {
 		t.Fatal(err)

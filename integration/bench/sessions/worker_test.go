@@ -120,8 +120,15 @@ func TestRejectedCommandsAreRetried(t *testing.T) {
 func TestClosedConnectionsLeaveWritesInDoubt(t *testing.T) {
 	t.Parallel()
 	f := newFake(t)
-	var n atomic.Int64
-	f.setOverride(func([]string) (string, bool) { return "", n.Add(1)%10 == 0 && n.Load() > 20 })
+	// Separate counters ensure that both reads and writes are hit, however the workers interleave.
+	var gets, others atomic.Int64
+	f.setOverride(func(args []string) (string, bool) {
+		if args[0] == "GET" {
+			return "", gets.Add(1)%10 == 0
+		}
+		n := others.Add(1)
+		return "", n%10 == 0 && n > 20
+	})
 	o := small()
 	r := drive(t, f, o)
 	if r.sums.unknown == 0 || r.sums.retries == 0 || r.totals.doubts != r.sums.unknown {

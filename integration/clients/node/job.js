@@ -147,12 +147,12 @@ async function main() {
   const stats = new Stats();
   const users = Array.from({ length: options.users }, (_, i) => new User(`user${i}`, base, agent, stats));
   for (const user of users) await user.logIn();
-  report('loggedIn', { users: users.length });
 
   let running = true;
   let end = () => {};
   const ended = new Promise((resolve) => { end = resolve; });
   for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, end);
+  report('loggedIn', { users: users.length }); // a test may send SIGTERM as soon as it sees this
   if (options.seconds > 0) setTimeout(end, options.seconds * 1000);
   const ticker = setInterval(() => report('second', stats.totals()), 1000);
   stats.lastGood = performance.now();

@@ -164,9 +164,11 @@ func TestLargeCollectionsAreCopiedInParts(t *testing.T) {
 			}
 			c.start(kind, addr)
 			c.checkEqual()
-			if keys := c.store.Import().Keys; keys != 5 {
-				t.Errorf("%d keys were counted, want 5", keys)
-			}
+			// Each scan pass restarts the count, and checkEqual may have interrupted one.
+			testkit.Eventually(t, timeout, "all keys are counted", func() error {
+				keys := c.store.Import().Keys
+				return testkit.Check(keys == 5, "%d keys were counted, want 5", keys)
+			})
 		})
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -210,6 +210,16 @@ func healthy(conn net.Conn) bool {
 	return err == nil && strings.HasPrefix(string(answer[:n]), "HTTP/1.1 200")
 }
 
+// isOpen reports whether a read from conn would block. A read with a short deadline cannot tell,
+// because the deadline may pass before the read starts.
+func isOpen(conn net.Conn) bool {
+	raw, err := conn.(*net.TCPConn).SyscallConn()
+	if err == nil {
+		_ = raw.Control(func(fd uintptr) { _, err = syscall.Read(int(fd), make([]byte, 1)) })
+	}
+	return errors.Is(err, syscall.EAGAIN)
+}
+
 // remoteConn is a connection that appears to come from another host.
 type remoteConn struct{ net.Conn }
 
@@ -263,8 +273,7 @@ func TestIdleConnectionsAreEvicted(t *testing.T) {
 	}
 	open := 0
 	for _, conn := range all {
-		_ = conn.SetReadDeadline(time.Now().Add(time.Millisecond))
-		if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
+		if isOpen(conn) {
 			open++
 		}
 	}
