@@ -34,12 +34,10 @@ func newLink(t *testing.T) *link {
 // forward accepts connections at one address and forwards them to another.
 func (l *link) forward(from, to string) {
 	l.t.Helper()
-	// A child process that is being started may still hold the socket that probed the port.
-	var listener net.Listener
-	eventually(l.t, "the port is free", func() (err error) {
-		listener, err = new(net.ListenConfig).Listen(l.t.Context(), "tcp", from)
-		return err
-	})
+	listener, err := new(net.ListenConfig).Listen(l.t.Context(), "tcp", from)
+	if err != nil {
+		l.t.Fatal(err)
+	}
 	l.t.Cleanup(func() { _ = listener.Close() })
 	l.running.Go(func() {
 		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {

@@ -3,9 +3,11 @@ package testkit
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"syscall"
 	"testing"
 )
 
@@ -58,13 +60,19 @@ func reserve(first int) (release func(), err error) {
 	return release, nil
 }
 
+// canListen binds to the port without listening. A child process that is being started briefly
+// inherits the socket, and a listening one would keep the caller from using the port.
 func canListen(port int) error {
-	var cfg net.ListenConfig
-	l, err := cfg.Listen(context.Background(), "tcp", Loopback(port))
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		return err
 	}
-	return l.Close()
+	syscall.CloseOnExec(fd)
+	return errors.Join(
+		syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1),
+		syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: port}),
+		syscall.Close(fd),
+	)
 }
 
 // Loopback returns the address of a port on 127.0.0.1.
