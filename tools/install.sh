@@ -42,10 +42,13 @@ group_deploy() {
 	install_system $(missing buildah:buildah curl:curl openssl:openssl)
 	# Ubuntu has no such package. The test of the status page is skipped without it.
 	install_system $(missing chromium-headless-shell:chromium-headless-shell) || true
-	echo "building Helm and nFPM, unless they are in Go's build cache"
-	GOWORK=off retry go tool -modfile=tools/helm.mod helm version >/dev/null
-	GOWORK=off retry go tool -modfile=tools/packages.mod nfpm --version >/dev/null
-	GOWORK=off retry go mod download # a test builds the container image offline
+	# The tests run these tools, and build the container image, without network access.
+	echo "building Helm, nFPM and the SBOM tools, unless they are in Go's build cache"
+	local tool
+	for tool in helm:helm packages:nfpm sbom:cyclonedx-gomod sbom:gojq; do
+		GOWORK=off retry go tool -n -modfile="tools/${tool%:*}.mod" "${tool#*:}" >/dev/null
+	done
+	GOWORK=off retry go mod download
 }
 
 # Newer Redis and Valkey servers to compare against. Debian does not package them.
