@@ -12,7 +12,16 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/leadership"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
+
+// needLeases skips the test on systems that do not support leases, and in portable builds.
+func needLeases(t *testing.T) {
+	t.Helper()
+	if !clock.CountsSuspend() {
+		testkit.Unavailable(t, "leases need a clock that advances while the machine is suspended")
+	}
+}
 
 func withLeases(cfg *raftnode.Config) { cfg.Lease = true }
 
@@ -29,6 +38,7 @@ func (c *testCluster) awaitLease() *member {
 // A valid lease confirms the leader without probe rounds. Followers are never confirmed.
 func TestLeaseConfirmsWithoutRounds(t *testing.T) {
 	t.Parallel()
+	needLeases(t)
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t, withLeases)
 		l := c.awaitLease()
@@ -67,6 +77,7 @@ func TestNoLeaseUnlessEnabled(t *testing.T) {
 // lease expired before the election.
 func TestIsolatedLeadersLeaseExpiresBeforeElection(t *testing.T) {
 	t.Parallel()
+	needLeases(t)
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t, withLeases)
 		found := 0
@@ -126,6 +137,7 @@ func (c *testCluster) isolatedLeaseExpires(t *testing.T) bool {
 // when the timeouts match.
 func TestLeaseIsOffWhileElectionTimeoutsDiffer(t *testing.T) {
 	t.Parallel()
+	needLeases(t)
 	simulate(t, func(t *testing.T) {
 		other := 2 * testElection
 		c := startCluster(t, func(cfg *raftnode.Config) {
@@ -158,6 +170,7 @@ func TestLeaseIsOffWhileElectionTimeoutsDiffer(t *testing.T) {
 // that node has no lease until the node responds.
 func TestLeaseWithOneNodeDown(t *testing.T) {
 	t.Parallel()
+	needLeases(t)
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t, withLeases)
 		l := c.awaitLease()
@@ -185,6 +198,7 @@ func TestLeaseWithOneNodeDown(t *testing.T) {
 // its appends.
 func TestLeaseExpiresWithoutAcks(t *testing.T) {
 	t.Parallel()
+	needLeases(t)
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t, withLeases)
 		for range 20 {
@@ -211,6 +225,7 @@ func TestLeaseExpiresWithoutAcks(t *testing.T) {
 // successor gets its own lease.
 func TestHandoverMovesTheLease(t *testing.T) {
 	t.Parallel()
+	needLeases(t)
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t, withLeases)
 		old := c.awaitLease()
@@ -237,6 +252,7 @@ func TestHandoverMovesTheLease(t *testing.T) {
 // TimeoutNow may still be in flight. It uses probe rounds to confirm its leadership instead.
 func TestFailedHandoverLeavesNoLease(t *testing.T) {
 	t.Parallel()
+	needLeases(t)
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t, withLeases)
 		l := c.awaitLease()
@@ -269,6 +285,7 @@ func TestFailedHandoverLeavesNoLease(t *testing.T) {
 // their lease promises.
 func TestDelayedTimeoutNowWinsNoElection(t *testing.T) {
 	t.Parallel()
+	needLeases(t)
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t, withLeases)
 		l := c.awaitLease()
@@ -361,6 +378,7 @@ func TestRestartedNodeHonorsLongerPromise(t *testing.T) {
 // A single-node cluster has a lease from its first term on.
 func TestSingleNodeHasLease(t *testing.T) {
 	t.Parallel()
+	needLeases(t)
 	simulate(t, func(t *testing.T) {
 		m := single(t, withLeases)
 		eventually(t, "a lease", func() bool { return m.node.Stats().Lease.Reason == "" && confirm(m, time.Second) == nil })
@@ -371,6 +389,7 @@ func TestSingleNodeHasLease(t *testing.T) {
 // may depend on its last acknowledgment.
 func TestRestartedVoterKeepsLeasePromise(t *testing.T) {
 	t.Parallel()
+	needLeases(t)
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t, func(cfg *raftnode.Config) {
 			withLeases(cfg)
@@ -409,6 +428,7 @@ func TestRestartedVoterKeepsLeasePromise(t *testing.T) {
 // the leader, even if the candidate itself has lost contact.
 func TestDelayedTimeoutNowWinsNoPeerVotes(t *testing.T) {
 	t.Parallel()
+	needLeases(t)
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t, withLeases)
 		for range 20 { // repeat, because TimeoutNow has no effect on a candidate
