@@ -106,6 +106,20 @@ func TestForwardedWait(t *testing.T) {
 	})
 }
 
+// P8: a forwarded read waits for the next master, even if the election timeout is so long that the
+// failover takes more than two seconds.
+func TestForwardedReadOutlastsSlowElection(t *testing.T) {
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
+	master := c.WaitHealthy(harness.Timeout)
+	r := testkit.MustDial(t, c.Nodes[(master+1)%3].Addr())
+	r.MustDo(t, "SET", "k", "v")
+	c.Nodes[master].Kill9()
+	if got := r.MustDo(t, "GET", "k"); string(got.Text) != "v" {
+		t.Errorf("GET = %v, want v", got)
+	}
+}
+
 // A replica forwards large values and long pipelines completely and in order.
 func TestForwardedLargeValuesAndPipelines(t *testing.T) {
 	t.Parallel()

@@ -31,6 +31,7 @@ func (r *replica) openRelay(later *Node) (*forward.Relay, error) {
 		HandingOver: r.roles.HandingOver,
 		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return r.raft.Dial(ctx, id, forwardKind) },
 		DialTimeout: r.masterTimeout(),
+		MasterWait:  r.settings.Config().MaxFailoverTime(),
 		Timeouts:    &r.scripts.Timeouts,
 	})
 	server := forward.NewServer(forward.Config{

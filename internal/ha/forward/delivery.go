@@ -86,7 +86,7 @@ func (d *delivery) onlyReads() bool {
 // succeeded, so the client gets its reply even if this node lags and the wait times out.
 func (d *delivery) await(index uint64) {
 	if d.shares {
-		ctx, cancel := d.relay.cfg.Timeouts.WithTimeout(d.relay.ctx, masterTimeout)
+		ctx, cancel := d.relay.cfg.Timeouts.WithTimeout(d.relay.ctx, d.relay.cfg.MasterWait)
 		defer cancel()
 		_ = d.relay.cfg.Applied(ctx, index)
 	}
@@ -132,7 +132,7 @@ func (d *delivery) complete(list []Result) {
 			if i > 0 {
 				d.since = clock.Mono()
 			}
-			if clock.Mono() >= d.since+masterTimeout {
+			if clock.Mono() >= d.since+d.relay.cfg.MasterWait {
 				d.reject()
 				return
 			}

@@ -24,8 +24,6 @@ const (
 )
 
 const (
-	// masterTimeout is how long a command waits for a master to accept it.
-	masterTimeout = 2 * time.Second
 	// retryPause is the initial delay between attempts. It doubles up to maxRetryPause.
 	retryPause    = 2 * time.Millisecond
 	maxRetryPause = 16 * time.Millisecond
@@ -55,6 +53,7 @@ type RelayConfig struct {
 	HandingOver func() bool
 	Dial        func(ctx context.Context, id string) (net.Conn, error)
 	DialTimeout time.Duration // short, because an unreachable master is soon replaced
+	MasterWait  time.Duration // how long a command waits for a master to accept it
 	// Timeouts is the clock for timeouts that depend on an FSM's progress; nil means real time.
 	Timeouts *clock.Pausable
 }
@@ -179,7 +178,7 @@ func (r *Relay) sendLocked(b *command.Batch) {
 	}
 	b.Start()
 	now := clock.Mono()
-	d := delivery{relay: r, batch: b, total: len(b.Requests), until: now + masterTimeout, since: now, shares: b.ChangesShared()}
+	d := delivery{relay: r, batch: b, total: len(b.Requests), until: now + r.cfg.MasterWait, since: now, shares: b.ChangesShared()}
 	if (d.blocks() || r.cfg.HandingOver()) && d.abandoned() {
 		return
 	}
@@ -207,7 +206,7 @@ func (r *Relay) Written() uint64 { return r.written.Load() }
 
 // Acknowledged returns the master's count of the replicas that have the log up to index.
 func (r *Relay) Acknowledged(ctx context.Context, index uint64) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, masterTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.MasterWait)
 	defer cancel()
 	conn, self := r.Reach(ctx)
 	switch {
@@ -253,7 +252,7 @@ func (r *Relay) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 
 // syncWithMaster calls local if this node is the master. Otherwise it calls remote to get a log
 // index from the master, and waits until that index is applied locally. It retries until
-// masterTimeout elapses.
+// MasterWait elapses.
 func (r *Relay) syncWithMaster(ctx context.Context, local func(ctx context.Context) error, remote func(c *Conn, ctx context.Context) (uint64, error)) error {
 	if r.Route() == Here {
 		err := local(ctx)
@@ -283,7 +282,7 @@ func (r *Relay) syncWithMaster(ctx context.Context, local func(ctx context.Conte
 // CallMaster executes an administrative request on the master. If this node is the master, it calls
 // the local function. It retries after ErrRefused, but not if the outcome is unknown.
 func (r *Relay) CallMaster(ctx context.Context, local func(ctx context.Context, args []string) (uint64, error), args []string) (index uint64, err error) {
-	findCtx, cancel := context.WithTimeout(ctx, masterTimeout)
+	findCtx, cancel := context.WithTimeout(ctx, r.cfg.MasterWait)
 	defer cancel()
 	for {
 		conn, self := r.Reach(findCtx)
@@ -301,9 +300,9 @@ func (r *Relay) CallMaster(ctx context.Context, local func(ctx context.Context, 
 	}
 }
 
-// retry calls try until it succeeds or masterTimeout elapses. try must be idempotent.
+// retry calls try until it succeeds or MasterWait elapses. try must be idempotent.
 func (r *Relay) retry(ctx context.Context, try func(ctx context.Context) error) error {
-	ctx, cancel := r.cfg.Timeouts.WithTimeout(ctx, masterTimeout)
+	ctx, cancel := r.cfg.Timeouts.WithTimeout(ctx, r.cfg.MasterWait)
 	defer cancel()
 	defer context.AfterFunc(r.ctx, cancel)() //nolint:contextcheck // also canceled by Close
 	for {

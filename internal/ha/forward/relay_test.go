@@ -139,7 +139,7 @@ func newRelayRig(tb testing.TB) *relayRig {
 	r := &relayRig{tb: tb, nodes: map[string]*fakePeer{"n2": {outcome: command.Replied}, "n3": {outcome: command.Replied}}}
 	r.follow("n2")
 	r.Relay = NewRelay(RelayConfig{
-		Self: "n1", DialTimeout: time.Second,
+		Self: "n1", DialTimeout: time.Second, MasterWait: 2 * time.Second,
 		Submit: func(b *command.Batch) {
 			b.Start()
 			for i, n := 0, len(b.Requests); i < n; i++ {

@@ -110,7 +110,7 @@ func TestRetriesEventuallyTimeOut(t *testing.T) {
 		r.SetRoute(ToMaster)
 		start := time.Now()
 		r.want(r.submit("a"), command.Rejected)
-		if took := time.Since(start); took < masterTimeout {
+		if took := time.Since(start); took < r.cfg.MasterWait {
 			t.Errorf("rejected after only %v", took)
 		}
 	})
