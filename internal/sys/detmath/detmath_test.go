@@ -241,6 +241,7 @@ func TestSpecialValues(t *testing.T) {
 		{"atan2(inf,-inf)", Atan2(inf, -inf), 3 * math.Pi / 4},
 		{"atan2(-1,0)", Atan2(-1, 0), -math.Pi / 2},
 		{"atan2(1e308,1e308)", Atan2(1e308, 1e308), math.Pi / 4},
+		{"atan2(5e-324,5e-324)", Atan2(5e-324, 5e-324), math.Pi / 4},
 		{"atan2(1,nan)", Atan2(1, nan), nan},
 		{"sinh(-inf)", Sinh(-inf), -inf},
 		{"sinh(710.4)", Sinh(710.4), 1.6663642832806496e308},

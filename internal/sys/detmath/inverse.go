@@ -65,6 +65,8 @@ func Atan2(y, x float64) float64 {
 		height, width = oneIfInfinite(height), oneIfInfinite(width)
 	} else if _, power := math.Frexp(larger); power > 1000 {
 		height, width = math.Ldexp(height, -10), math.Ldexp(width, -10) // keeps their sum finite
+	} else if power < -900 {
+		height, width = math.Ldexp(height, 900), math.Ldexp(width, 900) // avoids underflow
 	}
 	var angle pair
 	if height > 0 {
