@@ -109,6 +109,7 @@ func TestForwardedWait(t *testing.T) {
 // P8: a forwarded read waits for the next master, even if the election timeout is so long that the
 // failover takes more than two seconds.
 func TestForwardedReadOutlastsSlowElection(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
 	master := c.WaitHealthy(harness.Timeout)

@@ -264,12 +264,6 @@ func (c *Config) CommitTimeout() time.Duration {
 	return elections * c.ElectionTimeout
 }
 
-// MaxFailoverTime returns how long a failover is expected to take at worst (P8).
-func (c *Config) MaxFailoverTime() time.Duration {
-	const elections = 8
-	return max(elections*c.ElectionTimeout, 2*time.Second)
-}
-
 // MasterTimeout returns how long a node may be reported as master after its leadership was last
 // confirmed.
 func (c *Config) MasterTimeout() time.Duration { return 2 * c.ElectionTimeout }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"net"
+	"time"
 
 	"github.com/holdfast/holdfast/internal/ha/forward"
 )
@@ -10,6 +11,13 @@ import (
 // forwardKind identifies the peer connections on which nodes forward commands. A new wire format
 // needs a new kind, so that older nodes reject the connection.
 const forwardKind = "forward1"
+
+// masterWait returns how long a command waits for a master. The wait should outlast a failover
+// (P8), but must end before the data port abandons the command and reports it as in doubt.
+func masterWait(electionTimeout time.Duration) time.Duration {
+	const elections, shortest, longest = 8, 2 * time.Second, 10 * time.Second
+	return min(max(elections*electionTimeout, shortest), longest)
+}
 
 // openRelay builds the relay, which forwards commands from this node's data port to the master, and
 // the server for commands that other nodes forward to this one.
@@ -31,7 +39,7 @@ func (r *replica) openRelay(later *Node) (*forward.Relay, error) {
 		HandingOver: r.roles.HandingOver,
 		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return r.raft.Dial(ctx, id, forwardKind) },
 		DialTimeout: r.masterTimeout(),
-		MasterWait:  r.settings.Config().MaxFailoverTime(),
+		MasterWait:  masterWait(r.settings.Config().ElectionTimeout),
 		Timeouts:    &r.scripts.Timeouts,
 	})
 	server := forward.NewServer(forward.Config{
