@@ -95,7 +95,7 @@ type Config struct {
 
 	// CommandTimeout limits how long a command waits for the log or for leadership confirmation
 	// before its connection is closed. It is a backstop, and should exceed the timeouts of those
-	// operations. The default is 15s.
+	// operations.
 	CommandTimeout time.Duration
 	// Timeouts is the clock for CommandTimeout and other log-related timeouts. Nil means real time.
 	Timeouts *clock.Pausable
@@ -153,12 +153,14 @@ type RuntimeConfig struct {
 	Diagnostics config.Monitoring
 }
 
+// DefaultCommandTimeout is the default for Config.CommandTimeout.
+const DefaultCommandTimeout = 15 * time.Second
+
 const (
-	defaultMaxClients     = 10_000
-	defaultCommandTimeout = 15 * time.Second
-	defaultWriteTimeout   = 60 * time.Second
-	defaultPendingBudget  = 512 << 20
-	defaultRequestBudget  = 512 << 20
+	defaultMaxClients    = 10_000
+	defaultWriteTimeout  = 60 * time.Second
+	defaultPendingBudget = 512 << 20
+	defaultRequestBudget = 512 << 20
 )
 
 func (c Config) withDefaults() Config {
@@ -168,7 +170,7 @@ func (c Config) withDefaults() Config {
 	if c.Latency == nil {
 		c.Latency = latency.NewEvents(func() int64 { return c.Clock.WallMilli() / 1000 })
 	}
-	c.CommandTimeout = cmp.Or(c.CommandTimeout, defaultCommandTimeout)
+	c.CommandTimeout = cmp.Or(c.CommandTimeout, DefaultCommandTimeout)
 	c.WriteTimeout = cmp.Or(c.WriteTimeout, defaultWriteTimeout)
 	c.LingerTimeout = cmp.Or(c.LingerTimeout, closeTimeout)
 	c.PendingBudget = cmp.Or(c.PendingBudget, defaultPendingBudget)

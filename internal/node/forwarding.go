@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/respserver"
 )
 
 // forwardKind identifies the peer connections on which nodes forward commands. A new wire format
@@ -15,7 +16,7 @@ const forwardKind = "forward1"
 // masterWait returns how long a command waits for a master. The wait should outlast a failover
 // (P8), but must end before the data port abandons the command and reports it as in doubt.
 func masterWait(electionTimeout time.Duration) time.Duration {
-	const elections, shortest, longest = 8, 2 * time.Second, 10 * time.Second
+	const elections, shortest, longest = 8, 2 * time.Second, respserver.DefaultCommandTimeout * 2 / 3
 	return min(max(elections*electionTimeout, shortest), longest)
 }
 
