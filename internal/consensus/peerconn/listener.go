@@ -154,11 +154,11 @@ func (l *listener) endHandshake(c net.Conn) {
 
 type trackedConn struct {
 	net.Conn
-	owner *listener
+	parent *listener
 }
 
 // Close implements net.Conn.
 func (c *trackedConn) Close() error {
-	c.owner.drop(c.Conn)
+	c.parent.drop(c.Conn)
 	return c.Conn.Close()
 }

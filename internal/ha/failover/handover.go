@@ -30,9 +30,9 @@ var ErrNoSuccessor = errors.New("no other node can take over as master")
 // handover is the old master's state during one planned failover. Package mastership decides which
 // step comes next.
 type handover struct {
-	owner *Handovers
-	to    string
-	moved chan<- error
+	parent *Handovers
+	to     string
+	moved  chan<- error
 
 	release  func()               // allows membership changes again
 	conn     *forward.Conn        // connection to the successor
@@ -59,7 +59,7 @@ func (s *Handovers) HandOver(ctx context.Context, to mastership.Begin, moved cha
 // Drive executes the remaining steps of the handover described by state. It reports the outcome as
 // HandOver does.
 func (s *Handovers) Drive(ctx context.Context, state mastership.State, moved chan<- error) error {
-	h := &handover{owner: s, to: state.Handover.To, moved: moved, release: func() {}}
+	h := &handover{parent: s, to: state.Handover.To, moved: moved, release: func() {}}
 	defer func() { h.release() }()
 	for state.Handover.Step != mastership.NoHandover {
 		step := state.Handover.Step
@@ -86,7 +86,7 @@ func (s *Handovers) Drive(ctx context.Context, state mastership.State, moved cha
 }
 
 func (h *handover) runStep(ctx context.Context, step mastership.Step) mastership.Done {
-	s := h.owner
+	s := h.parent
 	var done mastership.Done
 	var err error
 	switch step {
@@ -114,7 +114,7 @@ func (h *handover) runStep(ctx context.Context, step mastership.Step) mastership
 // prepare waits until the successor has all committed entries and is responsive. It blocks
 // membership changes until the handover is complete.
 func (h *handover) prepare(ctx context.Context) error {
-	s := h.owner
+	s := h.parent
 	release, err := s.cfg.Raft.Membership().Hold(ctx)
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func (h *handover) prepare(ctx context.Context) error {
 // elect transfers leadership and waits until the successor is master. Meanwhile, the other nodes
 // continue to report this node as master.
 func (h *handover) elect(ctx context.Context) (term uint64, err error) {
-	s := h.owner
+	s := h.parent
 	if err := h.conceal(ctx); err != nil {
 		return 0, err
 	}
@@ -157,7 +157,7 @@ func (h *handover) elect(ctx context.Context) (term uint64, err error) {
 // conceal tells the successor not to report itself as master yet and confirms that this node is
 // still the leader. The timeout is short because client commands are blocked.
 func (h *handover) conceal(ctx context.Context) error {
-	s := h.owner
+	s := h.parent
 	ctx, cancel := context.WithTimeout(ctx, s.roles.masterTimeout()/2)
 	defer cancel()
 	if err := h.conn.Conceal(ctx); err != nil {
@@ -169,7 +169,7 @@ func (h *handover) conceal(ctx context.Context) error {
 // awaitMaster waits until the successor reports that it is master. It returns an error if this node
 // or a third node wins the election instead.
 func (h *handover) awaitMaster(ctx context.Context) (term uint64, err error) {
-	s := h.owner
+	s := h.parent
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan struct{})
@@ -200,7 +200,7 @@ func (h *handover) awaitMaster(ctx context.Context) (term uint64, err error) {
 // settle determines whether this node is still the master after a failed handover. It is the master
 // only if a quorum confirms its leadership and Raft accepts entries again.
 func (h *handover) settle() mastership.Result {
-	s := h.owner
+	s := h.parent
 	s.cfg.Log.Warn("handover failed", "to", h.to, "err", h.err)
 	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
 	defer cancel()
@@ -238,7 +238,7 @@ func (h *handover) notify(err error) {
 // for which a former master may still be reported as master. Clients that stay busy for that long
 // probably use libraries that wait for outstanding replies.
 func (h *handover) moveClients(ctx context.Context) {
-	s := h.owner
+	s := h.parent
 	if h.err == nil {
 		s.cfg.Log.Info(s.roles.State().Self+" handed over to "+h.to, "took", clock.Mono()-h.pausedAt)
 		h.notify(nil)
@@ -264,7 +264,7 @@ func (h *handover) moveClients(ctx context.Context) {
 // clients query immediately, and some libraries retry only once, so they must not be directed back
 // to this node. If a peer is not reached in time, it briefly keeps reporting this node as master.
 func (h *handover) holdAnswers(ctx context.Context) {
-	s := h.owner
+	s := h.parent
 	// This timeout expires before the successor stops concealing its role.
 	ctx, cancel := context.WithTimeout(ctx, s.roles.masterTimeout()/4)
 	defer cancel()
@@ -285,7 +285,7 @@ func (h *handover) holdAnswers(ctx context.Context) {
 // announce lets the successor report itself as master and waits until this node learns of the new
 // master.
 func (h *handover) announce(ctx context.Context) {
-	s := h.owner
+	s := h.parent
 	if conn := s.cfg.Relay.Connect(ctx, h.to); conn != nil {
 		// If this fails, the successor announces itself after a short timeout.
 		_ = conn.Announce(ctx)
