@@ -54,19 +54,23 @@ func (c Credentials) Dial(addr string, as Login) (*testkit.Client, error) {
 	return client, nil
 }
 
-// ConnectTimeout applies to the connection handshake and to each reply.
-const ConnectTimeout = time.Second
+const (
+	// ConnectTimeout is short, so that an unreachable machine does not stall master discovery.
+	ConnectTimeout = time.Second
+	// replyTimeout only detects a hang.
+	replyTimeout = 10 * time.Second
+)
 
 // connect connects to addr, using TLS if it is configured.
 func (c Credentials) connect(addr string) (*testkit.Client, error) {
 	if c.TLS == nil {
-		return testkit.Dial(addr, ConnectTimeout)
+		return testkit.Dial(addr, replyTimeout)
 	}
 	conn, err := c.TLS.Dial(addr)
 	if err != nil {
 		return nil, err
 	}
-	return testkit.NewClient(conn, ConnectTimeout), nil
+	return testkit.NewClient(conn, replyTimeout), nil
 }
 
 // Dial opens a TLS connection to addr.
