@@ -135,7 +135,6 @@ func positionOf(id string, r *raft.Raft) int {
 func (c *Compactor) record(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.stats.LastErr = err
 	if err != nil {
 		c.stats.Failed++
 		c.retryAt = clock.Mono() + snapshotRetry
@@ -327,5 +326,4 @@ func (c *Compactor) setTrailing(scarce bool, limit int64) {
 type Stats struct {
 	Created, Failed uint64
 	Running         bool
-	LastErr         error // result of the last snapshot
 }

@@ -241,7 +241,6 @@ func (c *Confirmer) complete(r *round) {
 		c.host.RefreshView() // this node can now be reported as master
 	}
 	c.last = confirmation{r.term, r.start}
-	c.stats.Time += took
 	c.finish(r, nil)
 }
 
@@ -348,6 +347,5 @@ func (c *Confirmer) Close() {
 // RoundStats describes probe rounds.
 type RoundStats struct {
 	Started, Confirmed, Failed uint64
-	Widened                    uint64        // rounds that probed more than a minimal quorum
-	Time                       time.Duration // total duration of the confirmed rounds
+	Widened                    uint64 // rounds that probed more than a minimal quorum
 }

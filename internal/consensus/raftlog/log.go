@@ -76,9 +76,8 @@ type Log struct {
 // Stats holds statistics about log appends.
 type Stats struct {
 	Appends, Entries uint64
-	Bytes            uint64 // command bytes appended
-	Slow             uint64 // appends that took longer than Config.SlowAfter
-	Time             time.Duration
+	Bytes            uint64        // command bytes appended
+	Slow             uint64        // appends that took longer than Config.SlowAfter
 	Outstanding      time.Duration // age of the append in progress; 0 if none
 	SinceSnapshot    int64         // command bytes not covered by a snapshot
 }
@@ -276,7 +275,6 @@ func (l *Log) record(entries int, size int64, took time.Duration) (slow bool) {
 	l.mu.Appends++
 	l.mu.Entries += uint64(entries)
 	l.mu.Bytes += uint64(size)
-	l.mu.Time += took
 	l.mu.recent.add(took)
 	l.mu.SinceSnapshot += size
 	if took <= l.cfg.SlowAfter {

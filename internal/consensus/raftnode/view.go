@@ -79,10 +79,9 @@ type PeerView struct {
 	Age     time.Duration // time since the last answered ping, or since this node started
 	Process uint64        // View.Process of the process last seen, or 0
 	Info    []byte        // the peer's Source.Info; must not be modified
-	Term    uint64
-	Applied uint64 // the peer's applied index
-	Script  bool   // the peer was running a script at its last ping
-	Acked   uint64 // last index that the peer acknowledged; 0 if this node is not the leader
+	Applied uint64        // the peer's applied index
+	Script  bool          // the peer was running a script at its last ping
+	Acked   uint64        // last index that the peer acknowledged; 0 if this node is not the leader
 }
 
 // Peer returns the peer with the given ID, or nil.
@@ -225,7 +224,7 @@ func (s *views) peers(v *View, now time.Duration) []PeerView {
 		list = append(list, PeerView{
 			ID: p.ID, Addr: p.AdvertisedAddr(), Voter: slices.Contains(v.Voters, p.ID),
 			Contact: p.InContact(), Linked: probe.Linked(p), Age: now - cmp.Or(sent, s.started), Process: p.Process(),
-			DiskLow: rep.Low, Info: rep.Info, Term: rep.Term, Applied: rep.Applied, Acked: acked,
+			DiskLow: rep.Low, Info: rep.Info, Applied: rep.Applied, Acked: acked,
 			Script: rep.Script,
 		})
 	}

@@ -30,7 +30,6 @@ const (
 
 // Issued describes an issued certificate.
 type Issued struct {
-	Name      string   // node or client name
 	Dir       string   // directory that holds the files
 	Node      bool     // whether the certificate is valid for server authentication
 	Addresses []string // for a node, the IP addresses and host names that clients may use
@@ -87,7 +86,7 @@ func (a *Authority) Issue(o Request) (Issued, error) {
 		writeCerts(filepath.Join(subdir, AuthorityFile), a.trusted()...),
 		writeCerts(filepath.Join(subdir, CertFile), chain...),
 	)
-	return Issued{Name: o.Name, Dir: subdir, Node: o.Node, Addresses: o.Addresses, Until: until}, err
+	return Issued{Dir: subdir, Node: o.Node, Addresses: o.Addresses, Until: until}, err
 }
 
 // Empty reports whether a directory is empty or does not exist.
