@@ -67,37 +67,31 @@ func parseBind(arg string) BindAddress {
 	return b
 }
 
-// bindList parses the bind and sentinel-bind directives.
-type bindList struct {
-	field    func(c *Config) *[]string
-	optional bool // the list may be empty
-}
-
 // maxBind is Redis's limit on the number of bind addresses.
 const maxBind = 16
 
-func (bindList) name() string           { return "address …" }
-func (bindList) multi() bool            { return true }
-func (b bindList) get(c *Config) string { return strings.Join(*b.field(c), " ") }
-
-func (b bindList) set(c *Config, args []string) error {
-	if len(args) == 0 && b.optional {
-		*b.field(c) = nil
-		return nil
-	}
-	if len(args) == 0 {
-		return errors.New("at least one address is required")
-	}
-	if len(args) > maxBind {
-		return errors.New("too many bind addresses specified")
-	}
-	for _, arg := range args {
-		if host := parseBind(arg).Host; host == "" || checkHost(host) != nil {
-			return errors.New("every address must be an IP address, a host name, * or ::*")
+// bindKind accepts the addresses of bind or sentinel-bind. If optional is set, the list may be
+// empty.
+func bindKind(field func(c *Config) *[]string, optional bool) kind {
+	get := func(c *Config) string { return strings.Join(*field(c), " ") }
+	return listKind{"address …", get, func(c *Config, args []string) error {
+		switch {
+		case len(args) == 0 && optional:
+			*field(c) = nil
+			return nil
+		case len(args) == 0:
+			return errors.New("at least one address is required")
+		case len(args) > maxBind:
+			return errors.New("too many bind addresses specified")
 		}
-	}
-	*b.field(c) = slices.Clone(args)
-	return nil
+		for _, arg := range args {
+			if host := parseBind(arg).Host; host == "" || checkHost(host) != nil {
+				return errors.New("every address must be an IP address, a host name, * or ::*")
+			}
+		}
+		*field(c) = slices.Clone(args)
+		return nil
+	}}
 }
 
 // LocalHost returns a host at which local processes can reach the node: the loopback address if the

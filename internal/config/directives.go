@@ -105,7 +105,7 @@ var networkDirectives = []Directive{
 		Name: "bind", Group: groupNetwork, Default: "* -::*",
 		Short: "Addresses to listen on, for all ports.",
 		Long:  "`*` means all IPv4 addresses and `::*` all IPv6 addresses. Prefix an address with `-` to let the node start even if the address is unavailable.",
-		kind:  bindList{field: func(c *Config) *[]string { return &c.Bind }},
+		kind:  bindKind(func(c *Config) *[]string { return &c.Bind }, false),
 	},
 	{
 		Name: "unixsocket", Group: groupNetwork,
@@ -161,13 +161,13 @@ var clientDirectives = []Directive{
 		Name: "timeout", Group: groupClients, Default: "0", Mutable: true,
 		Short: "Seconds after which an idle client is disconnected.",
 		Long:  "0 disables the timeout. Subscribers are never disconnected.",
-		kind:  secondsKind(func(c *Config) *time.Duration { return &c.Timeout }),
+		kind:  timeUnitKind(func(c *Config) *time.Duration { return &c.Timeout }, time.Second, 0, math.MaxInt32),
 	},
 	{
 		Name: "tcp-keepalive", Group: groupClients, Default: "300", Mutable: true,
 		Short: "Seconds between TCP keepalive probes on idle connections.",
 		Long:  "0 disables keepalives. Changes apply only to new connections.",
-		kind:  secondsKind(func(c *Config) *time.Duration { return &c.TCPKeepAlive }),
+		kind:  timeUnitKind(func(c *Config) *time.Duration { return &c.TCPKeepAlive }, time.Second, 0, math.MaxInt32),
 	},
 	{
 		Name: "databases", Group: groupClients, Default: "16", Replicated: true,
@@ -222,7 +222,7 @@ var sentinelDirectives = []Directive{
 		Name: "sentinel-bind", Group: groupSentinel,
 		Short: "Addresses that the Sentinel port listens on.",
 		Long:  "Defaults to `bind`, or to all addresses if `sentinel-config` names a file without a `bind` line.",
-		kind:  bindList{field: func(c *Config) *[]string { return &c.SentinelBind }, optional: true},
+		kind:  bindKind(func(c *Config) *[]string { return &c.SentinelBind }, true),
 	},
 	{
 		Name: "sentinel-protected-mode", Group: groupSentinel, Default: "no",

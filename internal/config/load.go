@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -172,9 +173,7 @@ func (l *loader) putLines(
 	if dir != "" {
 		l.rebase(dir)
 	}
-	for name := range before {
-		l.explicit[name] = true
-	}
+	maps.Copy(l.explicit, before)
 }
 
 // nameOf returns the line's directive name, or "?" if the first word might be a misplaced secret.

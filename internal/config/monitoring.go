@@ -36,7 +36,7 @@ var monitoringDirectives = []Directive{
 		Short: "Threshold in microseconds for recording a command in SLOWLOG.",
 		Long: "The duration is measured from when the node reads the command until it replies, so it includes waiting time; see [the runbook](../runbook.md#high-latency). " +
 			"0 records all commands, and -1 disables SLOWLOG.",
-		kind: timeUnitKind(func(c *Config) *time.Duration { return &c.Monitoring.SlowerThan }, time.Microsecond, -1),
+		kind: timeUnitKind(func(c *Config) *time.Duration { return &c.Monitoring.SlowerThan }, time.Microsecond, -1, math.MaxInt64),
 	},
 	{
 		Name: "slowlog-max-len", Group: groupMonitoring, Default: "128", Mutable: true,
@@ -65,7 +65,7 @@ var monitoringDirectives = []Directive{
 		Name: "latency-monitor-threshold", Group: groupMonitoring, Default: "0", Mutable: true,
 		Short: "Threshold in milliseconds for recording a LATENCY event.",
 		Long:  "Events cover commands, log writes, snapshots and master changes. 0 disables the latency monitor.",
-		kind:  timeUnitKind(func(c *Config) *time.Duration { return &c.Monitoring.Threshold }, time.Millisecond, 0),
+		kind:  timeUnitKind(func(c *Config) *time.Duration { return &c.Monitoring.Threshold }, time.Millisecond, 0, math.MaxInt64),
 	},
 	{
 		Name: "latency-tracking", Group: groupMonitoring, Default: "yes", Mutable: true,
@@ -81,21 +81,6 @@ var monitoringDirectives = []Directive{
 
 // minSlowArgs leaves room for the command name and the note on how many arguments were omitted.
 const minSlowArgs = 2
-
-// timeUnitKind accepts a duration expressed as an integer multiple of unit. The integer must be at
-// least lo.
-func timeUnitKind(field func(c *Config) *time.Duration, unit time.Duration, lo int64) kind {
-	limit := math.MaxInt64 / int64(unit)
-	return scalar[time.Duration]{
-		label: map[time.Duration]string{time.Microsecond: "microseconds", time.Millisecond: "milliseconds"}[unit],
-		field: field,
-		parse: func(arg string) (time.Duration, error) {
-			n, err := parseInteger(arg, lo, math.MaxInt64)
-			return time.Duration(min(n, limit)) * unit, err
-		},
-		format: func(v time.Duration) string { return strconv.FormatInt(int64(v/unit), 10) },
-	}
-}
 
 func getPercentiles(c *Config) string {
 	return joinEach(c.Monitoring.Percentiles, " ", func(p float64) string { return strconv.FormatFloat(p, 'g', -1, 64) })

@@ -20,7 +20,7 @@ var userDirectives = []Directive{
 		Name: "user", Group: groupUsers, Secret: true, Hidden: true,
 		Short: "ACL user for the data port: a name followed by rules, as in ACL SETUSER.",
 		Long:  "Can be repeated.",
-		kind:  users{func(c *Config) *[][]string { return &c.Users }},
+		kind:  usersKind(func(c *Config) *[][]string { return &c.Users }),
 	},
 	{
 		Name: "aclfile", Group: groupUsers,
@@ -42,7 +42,7 @@ var userDirectives = []Directive{
 		Name: "sentinel-acl-user", Group: groupUsers, Secret: true, Hidden: true,
 		Short: "ACL user for the Sentinel port, with the same syntax as `user`.",
 		Long:  "Can be repeated.",
-		kind:  users{func(c *Config) *[][]string { return &c.SentinelUsers }},
+		kind:  usersKind(func(c *Config) *[][]string { return &c.SentinelUsers }),
 	},
 	{
 		Name: "sentinel-aclfile", Group: groupUsers,
@@ -62,21 +62,16 @@ var userDirectives = []Directive{
 	},
 }
 
-// users parses ACL user lines, each a name followed by rules. The last line for a name wins.
-type users struct {
-	field func(c *Config) *[][]string
-}
-
-func (users) name() string       { return "name rule …" }
-func (users) multi() bool        { return true }
-func (users) get(*Config) string { return "" } // rules may contain passwords
-
-func (u users) set(c *Config, args []string) error {
-	if len(args) == 0 || len(args) == 1 && args[0] == "" {
+// usersKind accepts ACL user lines, each a name followed by rules. The last line for a name wins.
+func usersKind(field func(c *Config) *[][]string) kind {
+	get := func(*Config) string { return "" } // rules may contain passwords
+	return listKind{"name rule …", get, func(c *Config, args []string) error {
+		if len(args) == 0 || len(args) == 1 && args[0] == "" {
+			return nil
+		}
+		list := field(c)
+		others := slices.DeleteFunc(slices.Clone(*list), func(user []string) bool { return user[0] == args[0] })
+		*list = append(others, args)
 		return nil
-	}
-	list := u.field(c)
-	others := slices.DeleteFunc(slices.Clone(*list), func(user []string) bool { return user[0] == args[0] })
-	*list = append(others, args)
-	return nil
+	}}
 }

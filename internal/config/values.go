@@ -109,16 +109,19 @@ func portKind(field func(c *Config) *int) kind {
 	return k
 }
 
-// secondsKind accepts an integer number of seconds, like Redis's timeouts.
-func secondsKind(field func(c *Config) *time.Duration) kind {
+// timeUnitKind accepts a duration expressed as an integer multiple of unit. The integer must be
+// between lo and hi.
+func timeUnitKind(field func(c *Config) *time.Duration, unit time.Duration, lo, hi int64) kind {
+	labels := map[time.Duration]string{time.Microsecond: "microseconds", time.Millisecond: "milliseconds", time.Second: "seconds"}
+	limit := math.MaxInt64 / int64(unit)
 	return scalar[time.Duration]{
-		label: "seconds",
+		label: labels[unit],
 		field: field,
 		parse: func(arg string) (time.Duration, error) {
-			n, err := parseInteger(arg, 0, math.MaxInt32)
-			return time.Duration(n) * time.Second, err
+			n, err := parseInteger(arg, lo, hi)
+			return time.Duration(min(n, limit)) * unit, err
 		},
-		format: func(v time.Duration) string { return strconv.FormatInt(int64(v/time.Second), 10) },
+		format: func(v time.Duration) string { return strconv.FormatInt(int64(v/unit), 10) },
 	}
 }
 
