@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"context"
-	"encoding/json"
 	"math"
 	"slices"
 	"sync"
@@ -138,13 +137,9 @@ func (m *Monitor) queryHistory(ctx context.Context) []byte {
 			nodes[ids[i]] = *points
 		}
 	}
-	text, err := json.Marshal(struct {
+	return marshal(struct {
 		Now      int64              `json:"now"`      // cluster time in Unix seconds
 		Interval float64            `json:"interval"` // seconds between points
 		Nodes    map[string][]point `json:"nodes"`
 	}{m.cfg.FSM.Time() / 1000, historyInterval.Seconds(), nodes})
-	if err != nil {
-		return nil // unreachable: strings and finite numbers always encode
-	}
-	return text
 }

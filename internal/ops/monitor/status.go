@@ -146,10 +146,13 @@ func (m *Monitor) Outage() string {
 }
 
 // JSON returns the reply to RAFT STATUS JSON.
-func (m *Monitor) JSON(ctx context.Context) []byte {
-	text, err := json.Marshal(m.Cluster(ctx))
+func (m *Monitor) JSON(ctx context.Context) []byte { return marshal(m.Cluster(ctx)) }
+
+// marshal returns v as JSON.
+func marshal(v any) []byte {
+	text, err := json.Marshal(v)
 	if err != nil {
-		return nil // unreachable: strings and numbers always encode
+		return nil // unreachable: strings and finite numbers always encode
 	}
 	return text
 }
@@ -157,15 +160,11 @@ func (m *Monitor) JSON(ctx context.Context) []byte {
 // Page returns the data for the status page as JSON.
 func (m *Monitor) Page(ctx context.Context) []byte {
 	c := m.Cluster(ctx)
-	text, err := json.Marshal(struct {
+	return marshal(struct {
 		Name    string          `json:"name"`
 		Cluster *status.Cluster `json:"cluster"`
 		status.Overview
 	}{m.cfg.Settings.Config().MasterNames[0], c, c.Overview()})
-	if err != nil {
-		return nil // unreachable: strings and numbers always encode
-	}
-	return text
 }
 
 // Cluster queries all reachable nodes and returns the combined status. The result is shared and
