@@ -174,13 +174,7 @@ func preferredAddr(addrs []netip.Addr) netip.Addr {
 		}
 		return s
 	}
-	top := addrs[0].Unmap()
-	for _, ip := range addrs[1:] {
-		if ip = ip.Unmap(); score(ip) > score(top) {
-			top = ip
-		}
-	}
-	return top
+	return slices.MaxFunc(addrs, func(a, b netip.Addr) int { return score(a.Unmap()) - score(b.Unmap()) }).Unmap()
 }
 
 // Run keeps the addresses up to date until ctx is canceled.

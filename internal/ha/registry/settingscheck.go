@@ -27,8 +27,8 @@ type SettingsCheck struct {
 	configured store.Settings // the replicated settings this node was started with
 
 	lastHashes atomic.Pointer[hashCache]
-	// mismatches maps setting names to the peers that have a different value. It is written only by
-	// Compare.
+	// mismatches maps setting names to the peers that have a different value. It is never nil, and
+	// is replaced only by Compare.
 	mismatches atomic.Pointer[map[string][]string]
 	compared   bool // whether Compare has already checked for overridden settings
 }
@@ -36,7 +36,9 @@ type SettingsCheck struct {
 // NewSettingsCheck returns a SettingsCheck. configured holds the values that the node's own
 // configuration specifies for the replicated settings.
 func NewSettingsCheck(log *slog.Logger, r *Registry, configured store.Settings, secret func() string) *SettingsCheck {
-	return &SettingsCheck{log: log, registry: r, configured: configured, secret: secret}
+	s := &SettingsCheck{log: log, registry: r, configured: configured, secret: secret}
+	s.mismatches.Store(new(map[string][]string))
+	return s
 }
 
 type hashCache struct {
@@ -82,12 +84,7 @@ func hashCommon(c *config.Config, secret string) map[string]string {
 const secretKey = ""
 
 // Mismatched returns the sorted names of the settings that differ on at least one peer.
-func (s *SettingsCheck) Mismatched() []string {
-	if m := s.mismatches.Load(); m != nil {
-		return slices.Sorted(maps.Keys(*m))
-	}
-	return nil
-}
+func (s *SettingsCheck) Mismatched() []string { return slices.Sorted(maps.Keys(*s.mismatches.Load())) }
 
 // Overridden reports whether the cluster's settings differ from those that this node was started
 // with. It ignores notify-keyspace-events, which applications such as Spring Session set at
@@ -115,10 +112,7 @@ func (s *SettingsCheck) Compare(v *raftnode.View) {
 			}
 		}
 	}
-	var last map[string][]string
-	if m := s.mismatches.Load(); m != nil {
-		last = *m
-	}
+	last := *s.mismatches.Load()
 	next := s.differences(v, last)
 	if maps.EqualFunc(last, next, slices.Equal) {
 		return
