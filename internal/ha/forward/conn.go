@@ -56,11 +56,10 @@ type Conn struct {
 	timeouts *clock.Pausable
 	wake     chan struct{}
 	wg       sync.WaitGroup
-	dead     atomic.Bool
+	dead     atomic.Bool // set only while mu is held
 
 	mu struct {
 		sync.Mutex
-		closed    bool
 		id        uint64
 		queue     []*request          // not yet sent
 		sent      map[uint64]*request // awaiting a response
@@ -129,11 +128,10 @@ func (c *Conn) checkIdleLocked() {
 
 func (c *Conn) fail() {
 	c.mu.Lock()
-	if c.mu.closed {
+	if c.Broken() {
 		c.mu.Unlock()
 		return
 	}
-	c.mu.closed = true
 	c.dead.Store(true)
 	queue, sent := c.mu.queue, c.mu.sent
 	c.mu.queue, c.mu.sent, c.mu.writing = nil, nil, false
@@ -158,7 +156,7 @@ func (x *request) end(res frame, err error) {
 func (c *Conn) enqueue(kind byte, encode func(dst []byte) []byte) *request {
 	x := &request{kind: kind, encode: encode, done: make(chan struct{})}
 	c.mu.Lock()
-	if c.mu.closed {
+	if c.Broken() {
 		c.mu.Unlock()
 		x.end(frame{}, ErrRefused)
 		return x
@@ -190,7 +188,7 @@ func (c *Conn) next() *request {
 func (c *Conn) markSent(x *request) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.closed {
+	if c.Broken() {
 		return false
 	}
 	c.mu.sent[x.id], x.responses = x, c.mu.responses

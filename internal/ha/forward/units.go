@@ -354,15 +354,12 @@ func parseResults(b []byte, n int) (index uint64, list []Result, err error) {
 		return 0, nil, errUnit
 	}
 	for range n {
-		if len(d.Rest) == 0 {
+		e := Result{Outcome: command.Outcome(d.Byte())}
+		v, size, err := resp.ParseWire(d.Rest)
+		if d.Bad || err != nil || e.Outcome < command.Replied || e.Outcome > command.Waiting {
 			return 0, nil, errUnit
 		}
-		e := Result{Outcome: command.Outcome(d.Rest[0])}
-		v, size, err := resp.ParseWire(d.Rest[1:])
-		if err != nil || e.Outcome < command.Replied || e.Outcome > command.Waiting {
-			return 0, nil, errUnit
-		}
-		e.Reply, d.Rest = v, d.Rest[1+size:]
+		e.Reply, d.Rest = v, d.Rest[size:]
 		list = append(list, e)
 	}
 	if len(d.Rest) > 0 {
