@@ -1,7 +1,6 @@
 package compaction
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -58,21 +57,11 @@ func (c *Compactor) Horizon() (at int64, known bool) {
 	}
 	for _, m := range slices.Backward(list) {
 		if m.Index+1 >= first {
-			at, err := c.snapshotTime(m)
+			at, err := c.store.Snapshots.Time(m, c.cfg.Times.Snapshot)
 			return at, err == nil
 		}
 	}
 	return 0, false
-}
-
-// snapshotTime returns the cluster time of a snapshot in milliseconds.
-func (c *Compactor) snapshotTime(m *raft.SnapshotMeta) (int64, error) {
-	from, err := c.store.Snapshots.Peek(m)
-	if err != nil {
-		return 0, err
-	}
-	at, err := c.cfg.Times.Snapshot(from)
-	return at, errors.Join(err, from.Close())
 }
 
 // countRecent returns how many snapshots in list (newest first) are within the retention period. An
@@ -80,7 +69,7 @@ func (c *Compactor) snapshotTime(m *raft.SnapshotMeta) (int64, error) {
 func (c *Compactor) countRecent(list []*raft.SnapshotMeta) int {
 	times := make([]int64, len(list))
 	for i, m := range list {
-		at, err := c.snapshotTime(m)
+		at, err := c.store.Snapshots.Time(m, c.cfg.Times.Snapshot)
 		if err != nil && i > 0 {
 			at = times[len(list)-i]
 		}

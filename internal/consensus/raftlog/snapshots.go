@@ -166,6 +166,17 @@ func (s *Snapshots) Peek(m *raft.SnapshotMeta) (io.ReadCloser, error) {
 	return s.decrypt(m, f), nil
 }
 
+// Time returns the cluster time of a listed snapshot in milliseconds. It obtains the time by
+// passing the result of Peek to read.
+func (s *Snapshots) Time(m *raft.SnapshotMeta, read func(from io.Reader) (int64, error)) (int64, error) {
+	from, err := s.Peek(m)
+	if err != nil {
+		return 0, err
+	}
+	at, err := read(from)
+	return at, errors.Join(err, from.Close())
+}
+
 // OpenNewest opens the newest snapshot. The metadata is nil if there is none.
 func (s *Snapshots) OpenNewest() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	list, err := s.List()

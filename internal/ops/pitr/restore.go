@@ -245,7 +245,7 @@ func (h nodeHistory) restore(p *Target, r *raftfsm.Replay) (next uint64, err err
 		if h.First() > m.Index+1 {
 			break // the entries after this snapshot are no longer retained
 		}
-		at, err := snapshotTime(h, m)
+		at, err := h.Snapshots().Time(m, raftfsm.SnapshotTime)
 		if err == nil {
 			earliest = at
 			if at > p.At.UnixMilli() {
@@ -274,15 +274,6 @@ func restoreInto(r *raftfsm.Replay, h nodeHistory, m *raft.SnapshotMeta) error {
 		return err
 	}
 	return r.Begin(from, m.Index, m.Term)
-}
-
-func snapshotTime(h nodeHistory, m *raft.SnapshotMeta) (int64, error) {
-	from, err := h.Snapshots().Peek(m)
-	if err != nil {
-		return 0, err
-	}
-	at, err := raftfsm.SnapshotTime(from)
-	return at, errors.Join(err, from.Close())
 }
 
 // firstEntryTime returns the cluster time, in milliseconds, of the first command entry.
