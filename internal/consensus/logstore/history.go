@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 
 	"github.com/hashicorp/go-hclog"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
@@ -19,13 +18,9 @@ import (
 // OpenReadOnly implements raftlog.Driver.
 func (d Driver) OpenReadOnly(kind, dir, tmpDir string, needed uint64, log hclog.Logger) (raftlog.Store, error) {
 	if kind == raftlog.Bolt {
-		path := filepath.Join(dir, raftlog.BoltFile)
-		if err := checkBolt(path); err != nil {
-			return nil, err
-		}
 		options := boltOptions()
 		options.ReadOnly = true
-		return raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options, MsgpackUseNewTimeFormat: true})
+		return boltAt(filepath.Join(dir, raftlog.BoltFile), options)
 	}
 	from, to := filepath.Join(dir, raftlog.WALDir), filepath.Join(tmpDir, raftlog.WALDir)
 	if err := linkSegments(from, to); err != nil {

@@ -85,26 +85,26 @@ func (s *walStore) Close() error { return errors.Join(s.WAL.Close(), s.files.Clo
 // bbolt cannot open a file whose creation was interrupted.
 func openBolt(path string) (*raftboltdb.BoltStore, error) {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		return boltAt(path)
+		return boltAt(path, boltOptions())
 	}
 	unfinished := path + raftlog.UnfinishedSuffix
-	created, err := boltAt(unfinished)
+	created, err := boltAt(unfinished, boltOptions())
 	if err != nil {
 		return nil, err
 	}
 	if err := errors.Join(created.Close(), os.Rename(unfinished, path)); err != nil {
 		return nil, err
 	}
-	return boltAt(path)
+	return boltAt(path, boltOptions())
 }
 
-func boltAt(path string) (*raftboltdb.BoltStore, error) {
+func boltAt(path string, options *bbolt.Options) (*raftboltdb.BoltStore, error) {
 	if err := checkBolt(path); err != nil {
 		return nil, err
 	}
 	return raftboltdb.New(raftboltdb.Options{
 		Path:                    path,
-		BoltOptions:             boltOptions(),
+		BoltOptions:             options,
 		MsgpackUseNewTimeFormat: true,
 	})
 }
