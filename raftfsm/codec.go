@@ -18,15 +18,21 @@ type decoder struct{ codec.Reader }
 
 func decode(b []byte) decoder { return decoder{codec.Reader{Rest: b}} }
 
-// db reads a database number. The applier checks that the database exists.
-func (d *decoder) db() int {
+// upTo reads a number that must not exceed limit.
+func (d *decoder) upTo(limit int) int {
 	n := d.Uvarint()
-	if n > maxDatabases {
+	if n > uint64(limit) {
 		d.Fail()
 		return 0
 	}
 	return int(n)
 }
+
+// count is like Count, for a list with at most limit elements.
+func (d *decoder) count(limit int) int { return d.upTo(min(limit, len(d.Rest))) }
+
+// db reads a database number. The applier checks that the database exists.
+func (d *decoder) db() int { return d.upTo(maxDatabases) }
 
 // maxDatabases is the largest database number or count that the decoder accepts.
 const maxDatabases = 1 << 16
@@ -55,30 +61,26 @@ func (d *decoder) settings() store.Settings {
 	}
 }
 
-func (d *decoder) expiredKeys() []store.ExpiredKey {
-	const minSize = 3 // minimum encoded size of one key
+// decodeList reads a list whose elements each take at least minSize bytes.
+func decodeList[T any](d *decoder, minSize int, element func() T) []T {
 	n := d.Count()
-	list := make([]store.ExpiredKey, 0, min(n, len(d.Rest)/minSize))
-	for range n {
-		list = append(list, store.ExpiredKey{DB: d.db(), Key: d.Text(), ExpireTime: d.Int64()})
-		if d.Bad {
-			break
-		}
+	list := make([]T, 0, min(n, len(d.Rest)/minSize))
+	for len(list) < n && !d.Bad {
+		list = append(list, element())
 	}
 	return list
 }
 
+func (d *decoder) expiredKeys() []store.ExpiredKey {
+	return decodeList(d, 3, func() store.ExpiredKey {
+		return store.ExpiredKey{DB: d.db(), Key: d.Text(), ExpireTime: d.Int64()}
+	})
+}
+
 func (d *decoder) evictedKeys() []store.EvictedKey {
-	const minSize = 1 + 8 + 1 // minimum encoded size of one key
-	n := d.Count()
-	keys := make([]store.EvictedKey, 0, min(n, len(d.Rest)/minSize))
-	for range n {
-		keys = append(keys, store.EvictedKey{DB: d.db(), Hash: d.Fixed64(), Version: d.Uvarint()})
-		if d.Bad {
-			break
-		}
-	}
-	return keys
+	return decodeList(d, 1+8+1, func() store.EvictedKey {
+		return store.EvictedKey{DB: d.db(), Hash: d.Fixed64(), Version: d.Uvarint()}
+	})
 }
 
 func appendMember(dst []byte, m store.Member) []byte {
@@ -129,11 +131,7 @@ func appendHealth(dst []byte, health map[string]store.Health) []byte {
 }
 
 func (d *decoder) health() map[string]store.Health {
-	n := d.Count()
-	if n > maxMembers {
-		d.Fail()
-		return nil
-	}
+	n := d.count(maxMembers)
 	all := make(map[string]store.Health, n)
 	last := ""
 	for i := range n {

@@ -376,12 +376,7 @@ func (x *entryDecoder) decode(data []byte) (entryHeader, []unit, error) {
 const maxCachedUsers = 1024
 
 func (x *entryDecoder) readUsers(d *decoder) {
-	n := d.Count()
-	if n > maxRequests {
-		d.Fail()
-		return
-	}
-	for range n {
+	for range d.count(maxRequests) {
 		b := d.Bytes()
 		if len(b) == 0 || len(b) > acl.MaxName || userNumber(string(b), x.callers) != noUser {
 			d.Fail()
@@ -452,21 +447,20 @@ func (x *entryDecoder) release() {
 	}
 }
 
-func (x *entryDecoder) unit(d *decoder) (unit, error) {
+func (x *entryDecoder) unit(d *decoder) (u unit, err error) {
 	kind := unitKind(d.Byte())
-	u := unit{kind: kind &^ unitSkipped, skipped: kind&unitSkipped != 0}
+	u = unit{kind: kind &^ unitSkipped, skipped: kind&unitSkipped != 0}
 	if d.Bad {
 		return u, ErrBadEntry
 	}
-	if u.kind == unitCommand {
-		var err error
-		u.cmd, err = x.call(d)
-		return u, err
+	if u.kind != unitCommand {
+		u.unitPayload = &unitPayload{}
 	}
-	u.unitPayload = &unitPayload{}
 	switch u.kind {
+	case unitCommand:
+		u.cmd, err = x.call(d)
 	case unitExec:
-		return u, x.exec(d, u.unitPayload)
+		err = x.exec(d, u.unitPayload)
 	case unitTick:
 		u.expired = d.expiredKeys()
 	case unitEstablish:
@@ -483,15 +477,14 @@ func (x *entryDecoder) unit(d *decoder) (unit, error) {
 	case unitHealth:
 		u.health = d.health()
 	case unitWait, unitEndWaits:
-		err := x.wait(d, &u)
-		return u, err
+		err = x.wait(d, &u)
 	default:
-		return u, fmt.Errorf("%w: unknown unit kind %d", ErrNewerEntry, u.kind)
+		err = fmt.Errorf("%w: unknown unit kind %d", ErrNewerEntry, u.kind)
 	}
 	if d.Bad {
 		return u, ErrBadEntry
 	}
-	return u, nil
+	return u, err
 }
 
 func (x *entryDecoder) wait(d *decoder, u *unit) (err error) {
@@ -518,9 +511,6 @@ func (x *entryDecoder) exec(d *decoder, r *unitPayload) error {
 			return err
 		}
 		r.queue = append(r.queue, c)
-	}
-	if d.Bad {
-		return ErrBadEntry
 	}
 	return nil
 }
@@ -563,17 +553,12 @@ func (x *entryDecoder) find(name []byte) (cachedSpec, error) {
 	if !isApplicable(spec) || spec.FullName() != string(name) {
 		return cachedSpec{}, fmt.Errorf("%w: unknown command %.64q", ErrNewerEntry, name)
 	}
-	k := cachedSpec{spec: spec, name: baseName(name)}
+	base, _, _ := bytes.Cut(name, []byte("|")) // omit the subcommand
+	k := cachedSpec{spec: spec, name: bytes.Clone(base)}
 	x.names[string(name)] = k
 	return k, nil
 }
 
 func isApplicable(spec *command.Spec) bool {
 	return spec != nil && (spec.Do.Logged() || spec.Do.Route == command.RouteRead)
-}
-
-// baseName returns a copy of a canonical name without its "|subcommand" suffix.
-func baseName(name []byte) []byte {
-	base, _, _ := bytes.Cut(name, []byte("|"))
-	return bytes.Clone(base)
 }

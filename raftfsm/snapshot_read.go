@@ -267,11 +267,7 @@ func (b *blockReader) readSystem(visit func(sys store.System) error) error {
 	sys := store.System{ClusterID: d.Text(), HashSeed: [2]uint64{d.Fixed64(), d.Fixed64()}}
 	sys.Timestamp, sys.Ops = d.Int64(), d.Uvarint()
 	sys.Settings = d.settings()
-	n := d.Count()
-	if n > maxMembers {
-		d.Fail()
-		n = 0
-	}
+	n := d.count(maxMembers)
 	if n > 0 {
 		sys.Members = make(map[string]store.Member, n)
 	}
