@@ -126,13 +126,17 @@ func (p *Proposer) failLeftovers(left leftovers) {
 // applied locally. Concurrent calls share entries. A key is removed only if its expire time has
 // passed and has not been changed.
 func (p *Proposer) Expire(ctx context.Context, keys []store.ExpiredKey) error {
-	ops := newTicks(keys)
+	return p.execute(ctx, &p.mu.ticks, newTicks(keys)...)
+}
+
+// execute appends ops to queue, which is guarded by p.mu, and waits until they are applied locally.
+func (p *Proposer) execute(ctx context.Context, queue *[]*op, ops ...*op) error {
 	p.mu.Lock()
 	if !p.acceptsLocked() {
 		p.mu.Unlock()
 		return ErrRefused
 	}
-	p.mu.ticks = append(p.mu.ticks, ops...)
+	*queue = append(*queue, ops...)
 	p.mu.Unlock()
 	p.notify()
 	for _, x := range ops {
@@ -167,26 +171,14 @@ func (p *Proposer) RaiseLevel(ctx context.Context, level int) error {
 	}
 	x := newOp(unitLevel)
 	x.unit, x.level = []byte{byte(unitLevel)}, uint64(level)
-	return p.execute(ctx, x)
+	x.size = len(x.unit)
+	return p.execute(ctx, &p.mu.ops, x)
 }
 
 func (p *Proposer) put(ctx context.Context, unit []byte) error {
 	x := newOp(unitKind(unit[0]))
-	x.unit = unit
-	return p.execute(ctx, x)
-}
-
-func (p *Proposer) execute(ctx context.Context, x *op) error {
-	x.size = len(x.unit)
-	p.mu.Lock()
-	if !p.acceptsLocked() {
-		p.mu.Unlock()
-		return ErrRefused
-	}
-	p.mu.ops = append(p.mu.ops, x)
-	p.mu.Unlock()
-	p.notify()
-	return wake.Result(ctx, x.done)
+	x.unit, x.size = unit, len(unit)
+	return p.execute(ctx, &p.mu.ops, x)
 }
 
 // Established returns the term for which the gate is open, or 0 if it is closed.

@@ -137,18 +137,14 @@ func (t *part) measure() (sum, largest int) {
 // dropDisconnected rejects the blocking commands in f whose clients have disconnected, because an
 // element popped for them would be lost. f must not have been sent.
 func (p *Proposer) dropDisconnected(f *proposal) {
-	var gone []part
 	f.parts = slices.DeleteFunc(f.parts, func(t part) bool {
 		waits := t.batch.Requests[t.from].MayWait()
 		if !waits || t.batch.Abandoned == nil || !t.batch.Abandoned() {
 			return false
 		}
-		gone = append(gone, t)
+		p.reject(t)
 		return true
 	})
-	for _, t := range gone {
-		p.reject(t)
-	}
 }
 
 // newTicks splits keys into ticks that are small enough to share an entry with requests. A key that

@@ -96,24 +96,6 @@ func (p *proposal) abandon() bool { return p.state.CompareAndSwap(flightOpen, fl
 
 func (p *proposal) establishes() bool { return len(p.ops) > 0 && p.ops[0].kind == unitEstablish }
 
-// end completes an abandoned proposal with outcome o, which is Rejected or InDoubt. The caller must
-// reject the remainder of any split batch.
-func (p *proposal) end(o command.Outcome) {
-	reply, err := outcomeReply(o), ErrRefused
-	if o == command.InDoubt {
-		err = ErrUnknown
-	}
-	if p.timedOut {
-		reply = resp.Err(resp.ErrCommitTimeout)
-	}
-	for i := range p.parts {
-		p.parts[i].end(o, reply)
-	}
-	for _, x := range p.ops {
-		x.done <- err
-	}
-}
-
 func (t *part) end(o command.Outcome, reply resp.Value) {
 	for i := t.from; i < t.to; i++ {
 		t.batch.Complete(i, o, reply)
@@ -135,13 +117,6 @@ func (t *part) rest() part {
 }
 
 var throttledReply = resp.Err(resp.ErrScriptThrottled)
-
-func outcomeReply(o command.Outcome) resp.Value {
-	if o == command.InDoubt {
-		return resp.Err(resp.ErrInDoubt)
-	}
-	return resp.Err(resp.ErrReadOnly)
-}
 
 // proposalTable holds this process's unfinished proposals, so that the FSM can find the requests
 // waiting for an entry. It is safe for concurrent use.

@@ -178,19 +178,13 @@ func (p *Proposer) admit(b *command.Batch, largest int) error {
 	if largest > hardMaxBytes {
 		return resp.ErrEntryTooBig
 	}
+	tooNew := func(c *command.Call) bool { return c.Spec.Level > p.cfg.FSM.Level() }
 	for i := range b.Requests {
 		r := &b.Requests[i]
-		known, level := r.Exec != nil || p.isKnown(r.Spec), r.Spec.Level
-		if r.Exec != nil {
-			for k := range r.Exec.Queue {
-				spec := r.Exec.Queue[k].Spec
-				known, level = known && p.isKnown(spec), max(level, spec.Level)
-			}
-		}
-		if level > p.cfg.FSM.Level() {
+		if tooNew(&r.Call) || r.Exec != nil && r.Any(tooNew) {
 			return resp.ErrLevel
 		}
-		if !known {
+		if r.Any(p.isUnknown) {
 			p.cfg.Log.Error("rejected a command that cannot be replicated", "cmd", r.Spec.FullName())
 			return resp.ErrInternal
 		}
@@ -198,10 +192,10 @@ func (p *Proposer) admit(b *command.Batch, largest int) error {
 	return nil
 }
 
-// isKnown reports whether the local FSM can look up the command. If it can, so can every other
+// isUnknown reports whether the local FSM cannot look up the command. If it can, so can every other
 // node's FSM.
-func (p *Proposer) isKnown(spec *command.Spec) bool {
-	return isApplicable(spec) && p.cfg.FSM.cfg.Lookup(spec.FullName()) == spec
+func (p *Proposer) isUnknown(c *command.Call) bool {
+	return !isApplicable(c.Spec) || p.cfg.FSM.cfg.Lookup(c.Spec.FullName()) != c.Spec
 }
 
 // Run proposes entries until ctx is done. It then rejects queued work, marks in-flight proposals as
@@ -475,14 +469,23 @@ func (p *Proposer) retire(f *proposal, o command.Outcome) {
 	p.notify()
 }
 
-// end completes an abandoned proposal and rejects the remainder of its batches.
+// end completes an abandoned proposal with outcome o, which is Rejected or InDoubt, and rejects the
+// remainder of its batches.
 func (p *Proposer) end(f *proposal, o command.Outcome) {
+	reply, err, count := resp.Err(resp.ErrReadOnly), ErrRefused, &p.stats.rejected
 	if o == command.InDoubt {
-		p.stats.inDoubt.Add(uint64(f.requests()))
-	} else {
-		p.stats.rejected.Add(uint64(f.requests()))
+		reply, err, count = resp.Err(resp.ErrInDoubt), ErrUnknown, &p.stats.inDoubt
 	}
-	f.end(o)
+	if f.timedOut {
+		reply = resp.Err(resp.ErrCommitTimeout)
+	}
+	count.Add(uint64(f.requests()))
+	for i := range f.parts {
+		f.parts[i].end(o, reply)
+	}
+	for _, x := range f.ops {
+		x.done <- err
+	}
 	for i := range f.parts {
 		p.reject(f.parts[i].rest())
 	}
@@ -491,7 +494,7 @@ func (p *Proposer) end(f *proposal, o command.Outcome) {
 func (p *Proposer) reject(t part) {
 	if t.from < t.to {
 		p.stats.rejected.Add(uint64(t.to - t.from))
-		t.end(command.Rejected, outcomeReply(command.Rejected))
+		t.end(command.Rejected, resp.Err(resp.ErrReadOnly))
 	}
 }
 
