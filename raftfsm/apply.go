@@ -205,7 +205,7 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 	case unitMember:
 		a.member(tx, u.member)
 	case unitSettings:
-		a.settings(tx, u)
+		a.settings(tx, u.settings)
 	case unitLevel:
 		tx.Begin(0)
 		tx.ChangeSystem(func(s *store.System) { s.Level = max(s.Level, a.level) })
@@ -319,22 +319,19 @@ func (a *applier) establish(tx *store.Tx, e establishment) {
 	})
 }
 
-func (a *applier) settings(tx *store.Tx, u *unit) {
+func (a *applier) settings(tx *store.Tx, next store.Settings) {
 	tx.Begin(0)
 	tx.ChangeSystem(func(s *store.System) {
-		before := s.Settings
-		s.Settings = u.settings
-		s.Settings.Databases = before.Databases // fixed at bootstrap
+		next.Databases = s.Settings.Databases // fixed at bootstrap
+		s.Settings = next
 	})
 }
 
 func (a *applier) member(tx *store.Tx, m store.Member) {
 	tx.Begin(0)
 	tx.ChangeSystem(func(s *store.System) {
-		members := maps.Clone(s.Members)
-		if members == nil {
-			members = map[string]store.Member{}
-		}
+		members := map[string]store.Member{}
+		maps.Copy(members, s.Members)
 		members[m.ID] = m
 		s.Members = members
 	})

@@ -33,16 +33,15 @@ func (c *Checkpoints) crossed(before, index uint64, used func() int64) bool {
 	return before/every != index/every
 }
 
-// checkpoint calls Take if the current entry is a checkpoint. before is the index of the previous
-// entry.
-func (f *FSM) checkpoint(before uint64) {
+// checkpoint calls Take if the entry at index is a checkpoint. before is the preceding index.
+func (f *FSM) checkpoint(before, index uint64) {
 	suspect := f.cur.panicked
 	f.cur.panicked = false
 	if f.cfg.Checkpoints.Take == nil {
 		return
 	}
-	if suspect || f.cfg.Checkpoints.crossed(before, f.cur.index, f.usedBytes) {
-		f.cfg.Checkpoints.Take(f.cur.index, f.cfg.Store.Freeze)
+	if suspect || f.cfg.Checkpoints.crossed(before, index, f.usedBytes) {
+		f.cfg.Checkpoints.Take(index, f.cfg.Store.Freeze)
 	}
 }
 

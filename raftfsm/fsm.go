@@ -121,11 +121,9 @@ type FSM struct {
 
 	// cur describes the entry being applied.
 	cur struct {
-		index      uint64
-		origin     int64 // connection that sent the current request
-		reader     int64 // same as origin if the client caches its reads, otherwise 0
-		panicked   bool  // a command in the entry panicked
-		sawExpired bool  // an inline read saw an expired key whose removal is not committed yet
+		origin   int64 // connection that sent the current request
+		reader   int64 // same as origin if the client caches its reads, otherwise 0
+		panicked bool  // a command in the entry panicked
 	}
 }
 
@@ -189,13 +187,13 @@ func (f *FSM) Apply(l *raft.Log) any {
 	if p != nil {
 		f.proposals.claimed(p)
 	}
-	f.cur.index, f.timestamp = l.Index, max(f.timestamp, head.timestamp)
+	f.timestamp = max(f.timestamp, head.timestamp)
 	f.applying.Store(l.Index)
 	u := Update{Index: l.Index, Term: l.Term}
 	f.applier.begin(head.level)
 	f.run(&head, units, p, &u)
 	f.decoder.release()
-	f.checkpoint(f.applied.index.Load())
+	f.checkpoint(f.applied.index.Load(), l.Index)
 	f.time.applied(f.timestamp)
 	f.publish(p, &u)
 	return nil
@@ -261,7 +259,7 @@ func (f *FSM) deliver(p *proposal, t *part, step func(full *command.Exec) resp.V
 		}
 		if r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
 			reply, sawExpired := f.applier.readInline(&r.Call, f.timestamp)
-			f.cur.sawExpired = f.cur.sawExpired || sawExpired
+			p.sawExpired = p.sawExpired || sawExpired
 			t.batch.Complete(i, command.Replied, reply)
 		} else {
 			before := f.applier.work
@@ -367,7 +365,6 @@ func (f *FSM) publish(p *proposal, u *Update) {
 	}
 	f.applied.advance(u.Index)
 	if p != nil {
-		p.sawExpired, f.cur.sawExpired = f.cur.sawExpired, false
 		f.proposals.applied(p)
 	}
 }
@@ -410,7 +407,7 @@ func (f *FSM) recoverAccounting() {
 func (f *FSM) panicked(c *command.Call) {
 	f.stats.panics.Add(1)
 	f.cur.panicked = true
-	f.cfg.Log.Error("command panicked and was rolled back", "cmd", c.Spec.FullName(), "location", crash.Location(), "index", f.cur.index)
+	f.cfg.Log.Error("command panicked and was rolled back", "cmd", c.Spec.FullName(), "location", crash.Location(), "index", f.applying.Load())
 }
 
 // Applied returns the index of the last applied entry, ignoring Raft's internal entries.

@@ -91,7 +91,7 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	if f.cfg.Waits != nil {
 		f.cfg.Waits.Lost()
 	}
-	f.cur.index, f.term = h.index, h.term
+	f.term = h.term
 	sys := f.system()
 	f.timestamp = sys.Timestamp
 	f.level.Store(levelOf(&sys))
