@@ -173,20 +173,17 @@ func (r *Replay) Withheld() int64 {
 	return r.freeze().countWithheld(func(*pastKey) bool { return true })
 }
 
-// each calls fn, in database order, for every key to recover.
-func (r *Replay) each(fn func(rec *store.Record) error) error {
+// records yields, in database order, every key to recover.
+func (r *Replay) records(yield func(rec store.Record) bool) {
 	t := r.freeze()
 	for _, k := range t.keys {
 		if k.withheld && !r.opts.IncludeWithheld {
 			continue
 		}
-		if rec, live := t.record(k); live {
-			if err := fn(&rec); err != nil {
-				return err
-			}
+		if rec, live := t.record(k); live && !yield(rec) {
+			return
 		}
 	}
-	return nil
 }
 
 const (
@@ -210,22 +207,24 @@ func (r *Replay) WriteCommands(to io.Writer) (keys int64, err error) {
 			flush()
 		}
 	}}
-	eachErr := r.each(func(rec *store.Record) error {
+	for rec := range r.records {
 		if rec.DB != last {
 			last = rec.DB
 			w.database(last)
 		}
 		keys++
-		w.key(rec)
+		w.key(&rec)
 		if len(out) >= chunkBytes {
 			flush()
 		}
-		return err
-	})
-	if eachErr == nil && len(out) > 0 {
+		if err != nil {
+			return keys, err
+		}
+	}
+	if len(out) > 0 {
 		flush()
 	}
-	return keys, cmp.Or(eachErr, err)
+	return keys, err
 }
 
 // Position returns the last entry's index and term, which WriteSnapshot also records.
@@ -259,16 +258,12 @@ func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err e
 	for db := range r.fsm.databases() {
 		built.LoadDBMeta(db, last.DBMeta(db))
 	}
-	err = r.each(func(rec *store.Record) error {
+	for rec := range r.records {
 		keys++
-		built.LoadRecord(*rec)
-		if p, s := sessions.of(rec); p != nil {
+		built.LoadRecord(rec)
+		if p, s := sessions.of(&rec); p != nil {
 			built.LoadSession(p, &s)
 		}
-		return nil
-	})
-	if err != nil {
-		return 0, err
 	}
 	view := built.Freeze()
 	defer view.Release()

@@ -89,9 +89,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func blockSum(head []byte, payload []byte, seq uint64) uint32 {
 	sum := crc32.Update(0, castagnoli, head[:5])
 	sum = crc32.Update(sum, castagnoli, payload)
-	var p [8]byte
-	binary.LittleEndian.PutUint64(p[:], seq)
-	return crc32.Update(sum, castagnoli, p[:])
+	return crc32.Update(sum, castagnoli, binary.LittleEndian.AppendUint64(nil, seq))
 }
 
 // blockWriter splits its input into blocks. The first error is sticky and stops all output.
@@ -168,11 +166,18 @@ func writeSnapshot(w io.Writer, h snapshotHeader, f *store.Frozen) (int64, error
 	b.begin(blockData)
 	counts := make([]uint64, h.databases)
 	for db := range h.databases {
-		n, err := writeKeys(b, f, db)
+		w := keyWriter{put: b.record}
+		err := f.Each(db, func(rec store.Record) error {
+			if counts[db] == 0 {
+				w.database(db)
+			}
+			counts[db]++
+			w.key(&rec)
+			return b.err
+		})
 		if err != nil {
 			return b.bytes, err
 		}
-		counts[db] = n
 	}
 	b.begin(blockTrailer)
 	b.write(encodeTrailer(counts, f.Digest()))
@@ -215,19 +220,6 @@ func writeScripts(b *blockWriter, list *store.Scripts) {
 		rec = binary.AppendUvarint(append(rec[:0], byte(x.Kind)), x.Used)
 		b.write(codec.AppendBytes(codec.AppendBytes(rec, x.Name), x.Text))
 	}
-}
-
-func writeKeys(b *blockWriter, f *store.Frozen, db int) (n uint64, err error) {
-	w := keyWriter{put: b.record}
-	err = f.Each(db, func(rec store.Record) error {
-		if n == 0 {
-			w.database(db)
-		}
-		n++
-		w.key(&rec)
-		return b.err
-	})
-	return n, err
 }
 
 func encodeSnapshotHeader(h snapshotHeader) []byte {
