@@ -19,7 +19,7 @@ func databaseSpecs() []*Spec {
 		{
 			Name: "flushdb", Arity: -1, Since: "1.0.0", Tips: allShards("all_succeeded"), Complexity: flushing,
 			Summary: "Deletes every key in the selected database.", Syntax: "[ASYNC | SYNC]",
-			Do: Writes(parseFlush, func(tx *store.Tx, _ none) resp.Value {
+			Do: Writes(parseFlushMode(1, resp.ErrSyntax), func(tx *store.Tx, _ none) resp.Value {
 				tx.Flush(tx.DB())
 				return resp.OK
 			}),
@@ -27,7 +27,7 @@ func databaseSpecs() []*Spec {
 		{
 			Name: "flushall", Arity: -1, Since: "1.0.0", Tips: allShards("all_succeeded"), Complexity: flushing,
 			Summary: "Deletes every key in every database.", Syntax: "[ASYNC | SYNC]",
-			Do: Writes(parseFlush, func(tx *store.Tx, _ none) resp.Value {
+			Do: Writes(parseFlushMode(1, resp.ErrSyntax), func(tx *store.Tx, _ none) resp.Value {
 				tx.FlushAll()
 				return resp.OK
 			}),
@@ -42,14 +42,6 @@ func databaseSpecs() []*Spec {
 }
 
 func dbSize(r *store.Reader, _ none) resp.Value { return resp.Int(int64(r.Len())) }
-
-// parseFlush accepts ASYNC and SYNC. They behave the same, because a flush only swaps pointers.
-func parseFlush(args [][]byte) (none, error) {
-	if len(args) == 1 || len(args) == 2 && (is(args[1], "async") || is(args[1], "sync")) {
-		return none{}, nil
-	}
-	return none{}, resp.ErrSyntax
-}
 
 type swapOp struct{ a, b int64 }
 

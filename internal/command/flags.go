@@ -57,16 +57,13 @@ func (s *Spec) FlagNames() []string {
 }
 
 // Names returns the flags as shown by COMMAND INFO.
-func (f KeyFlags) Names() []string { return bitNames(uint32(f), keyFlagNames[:]) }
-
-func bitNames(bits uint32, names []string) []string {
-	var result []string
-	for i, name := range names {
-		if bits&(1<<i) != 0 {
-			result = append(result, name)
+func (f KeyFlags) Names() (names []string) {
+	for i, name := range keyFlagNames {
+		if f&(1<<i) != 0 {
+			names = append(names, name)
 		}
 	}
-	return result
+	return names
 }
 
 // KeyRange is the legacy key description in COMMAND INFO: the positions of the first and last key,

@@ -54,7 +54,7 @@ func (x *scripting) functionSpecs() []*Spec {
 		writes("delete", 3, 0, "Deletes a library and its functions.", "library-name", Writes(parseSubKey, deleteLibrary)),
 		reads("dump", 2, nil, "Serializes all libraries for FUNCTION RESTORE, in a Redis-compatible format.", "", Reads(parseNone, dumpFunctions)),
 		writes("flush", -2, 0, "Removes every library.", "[ASYNC | SYNC]",
-			Writes(parseFlushMode(resp.ErrFunctionFlush), func(tx *store.Tx, _ none) resp.Value {
+			Writes(parseFlushMode(2, resp.ErrFunctionFlush), func(tx *store.Tx, _ none) resp.Value {
 				tx.DropScripts(store.ScriptLibrary, store.ScriptFunction)
 				return resp.OK
 			})),
@@ -275,7 +275,7 @@ func (x *scripting) listFunctions(stored *store.Scripts, m matcher, op functionL
 		if m.reader != nil {
 			m.reader.Spend(int64(l.Size()) + describeWork*int64(1+len(l.Functions)))
 		}
-		about := []field{{"library_name", name}, {"engine", engineName}, {"functions", describe(l.Functions)}}
+		about := []field{{"library_name", name}, {"engine", engineName}, {"functions", resp.ArrayOf(l.Functions, describe)}}
 		if op.withCode {
 			about = append(about, field{"library_code", code})
 		}
@@ -288,17 +288,12 @@ const describeWork = 1000
 
 const engineName = "LUA"
 
-func describe(functions []script.Function) resp.Value {
-	list := make([]resp.Value, len(functions))
-	for i := range functions {
-		f := &functions[i]
-		description := resp.Null
-		if f.HasDescription {
-			description = resp.BulkString(f.Description)
-		}
-		list[i] = fields(field{"name", f.Name}, field{"description", description}, field{"flags", simpleSet(f.Flags.Names())})
+func describe(f script.Function) resp.Value {
+	description := resp.Null
+	if f.HasDescription {
+		description = resp.BulkString(f.Description)
 	}
-	return resp.Array(list...)
+	return fields(field{"name", f.Name}, field{"description", description}, field{"flags", simpleSet(f.Flags.Names())})
 }
 
 func dumpFunctions(r *store.Reader, _ none) resp.Value {

@@ -1,7 +1,8 @@
 package command
 
 import (
-	"github.com/holdfast/holdfast/internal/redis/decimal"
+	"math"
+
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
 )
@@ -90,12 +91,8 @@ func parseMemoryUsage(args [][]byte) ([]byte, error) {
 		if !is(args[i], "samples") || i+1 == len(args) {
 			return nil, resp.ErrSyntax
 		}
-		n, ok := decimal.Parse(args[i+1])
-		if !ok {
-			return nil, resp.ErrNotInteger
-		}
-		if n < 0 {
-			return nil, resp.ErrSyntax
+		if _, err := parseUpTo(math.MaxInt64, args[i+1], resp.ErrSyntax); err != nil {
+			return nil, err
 		}
 	}
 	return args[2], nil

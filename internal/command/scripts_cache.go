@@ -31,7 +31,7 @@ func (x *scripting) cacheSpecs() []*Spec {
 		{
 			Name: "flush", Arity: -2, Flags: FlagNoScript, Since: "2.6.0", Complexity: "O(1)", Tips: allNodesTips(),
 			Summary: "Empties the script cache.", Syntax: "[ASYNC | SYNC]",
-			Do: Replicates(parseFlushMode(resp.ErrScriptFlush), func(tx *store.Tx, _ none) resp.Value {
+			Do: Replicates(parseFlushMode(2, resp.ErrScriptFlush), func(tx *store.Tx, _ none) resp.Value {
 				tx.DropScripts(store.ScriptLoaded, store.ScriptRecent)
 				return resp.OK
 			}),
@@ -57,10 +57,11 @@ func killSpec(since, summary string) *Spec {
 	}
 }
 
-// parseFlushMode returns a parser that accepts and ignores an optional ASYNC or SYNC argument.
-func parseFlushMode(errSyntax error) func(args [][]byte) (none, error) {
+// parseFlushMode returns a parser that accepts an optional ASYNC or SYNC argument at index at. They
+// behave the same, because a flush only swaps pointers.
+func parseFlushMode(at int, errSyntax error) func(args [][]byte) (none, error) {
 	return func(args [][]byte) (none, error) {
-		if len(args) > 3 || len(args) == 3 && !is(args[2], "async") && !is(args[2], "sync") {
+		if len(args) > at+1 || len(args) > at && !is(args[at], "async") && !is(args[at], "sync") {
 			return none{}, errSyntax
 		}
 		return none{}, nil
@@ -95,10 +96,8 @@ func parseScriptNames(args [][]byte) (names []string, err error) {
 }
 
 func scriptsExist(r *store.Reader, names []string) resp.Value {
-	list := make([]resp.Value, len(names))
-	for i, name := range names {
+	return resp.ArrayOf(names, func(name string) resp.Value {
 		_, _, known := lookupScript(r.Scripts(), name)
-		list[i] = resp.Flag(known)
-	}
-	return resp.Array(list...)
+		return resp.Flag(known)
+	})
 }
