@@ -170,9 +170,6 @@ type Spec struct {
 
 // Conn is the connection as seen by a RouteLocal handler.
 type Conn interface {
-	ID() int64        // unique for the lifetime of the process
-	DB() int          // selected database
-	User() string     // authenticated user; "default" unless changed by AUTH
 	CloseUnanswered() // closes the connection after the current batch, without a further reply
 }
 
