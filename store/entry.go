@@ -3,6 +3,7 @@ package store
 import (
 	"sync/atomic"
 
+	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/sys/slab"
 	"github.com/holdfast/holdfast/ttl"
 )
@@ -145,10 +146,7 @@ func (e entry) nextExpiry() int64 {
 
 // nextHashExpiry is the slow path of nextExpiry, for hashes with field TTLs.
 func (e entry) nextHashExpiry() int64 {
-	if fieldExpiry := e.keys.borrow(e.value).nextFieldExpiry(); e.expireTime == 0 || fieldExpiry < e.expireTime {
-		return fieldExpiry
-	}
-	return e.expireTime
+	return collection.Earlier(e.expireTime, e.keys.borrow(e.value).nextFieldExpiry())
 }
 
 // anyExpired reports whether the key or any of its fields has expired by the given time.
