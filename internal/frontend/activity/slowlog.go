@@ -134,15 +134,15 @@ func (l *slowLog) stats() SlowStats {
 	return st
 }
 
-// latest returns up to limit entries, newest first, and the total number of entries.
-func (l *slowLog) latest(limit int) (entries []slowEntry, all int) {
+// latest returns up to limit entries, newest first.
+func (l *slowLog) latest(limit int) (entries []slowEntry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	all = len(l.mu.entries)
+	all := len(l.mu.entries)
 	for i := all - 1; i >= max(all-limit, 0); i-- {
 		entries = append(entries, l.mu.entries[i])
 	}
-	return entries, all
+	return entries
 }
 
 const defaultSlowLogCount = 10
@@ -161,18 +161,15 @@ func slowLogGet(c Conn, args [][]byte) resp.Value {
 			limit = math.MaxInt
 		}
 	}
-	entries, _ := c.Activity().slow.latest(int(limit))
-	list := make([]resp.Value, len(entries))
-	for i, e := range entries {
-		list[i] = resp.Array(resp.Int(e.id), resp.Int(e.second), resp.Int(e.elapsed.Microseconds()), resp.Array(resp.BulkStrings(e.args)...),
+	entries := c.Activity().slow.latest(int(limit))
+	return resp.ArrayOf(entries, func(e slowEntry) resp.Value {
+		return resp.Array(resp.Int(e.id), resp.Int(e.second), resp.Int(e.elapsed.Microseconds()), resp.Array(resp.BulkStrings(e.args)...),
 			resp.BulkString(e.client), resp.BulkString(e.name))
-	}
-	return resp.Array(list...)
+	})
 }
 
 func slowLogLen(c Conn, _ [][]byte) resp.Value {
-	_, n := c.Activity().slow.latest(0)
-	return resp.Int(int64(n))
+	return resp.Int(int64(c.Activity().slow.stats().Len))
 }
 
 func slowLogReset(c Conn, _ [][]byte) resp.Value {

@@ -58,9 +58,8 @@ func (a api) raftStatus(c Conn, args [][]byte) resp.Value {
 }
 
 func (a api) raftMembers(Conn, [][]byte) resp.Value {
-	var list []resp.Value
-	for _, m := range a.cfg.Members.Members() {
-		list = append(list, resp.Map(
+	return resp.ArrayOf(a.cfg.Members.Members(), func(m MemberState) resp.Value {
+		return resp.Map(
 			resp.BulkString("id"), resp.BulkString(m.ID),
 			resp.BulkString("addr"), resp.BulkString(m.Addr),
 			resp.BulkString("role"), resp.BulkString(m.Role),
@@ -69,9 +68,8 @@ func (a api) raftMembers(Conn, [][]byte) resp.Value {
 			resp.BulkString("last-contact-ms"), resp.Int(m.Age),
 			resp.BulkString("applied"), resp.Int(int64(m.Applied)),
 			resp.BulkString("acked"), resp.Int(int64(m.Acked)),
-		))
-	}
-	return resp.Array(list...)
+		)
+	})
 }
 
 func (a api) changeMember(c Conn, kind ChangeKind, args [][]byte) resp.Value {

@@ -44,22 +44,20 @@ func (p *Gate) begin(until time.Duration, all bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	next := &Pause{Until: until, all: all, Changed: make(chan struct{})}
-	old := p.current.Load()
-	if old != nil && old.Until > clock.Mono() {
+	if old := p.current.Load(); old != nil && old.Until > clock.Mono() {
 		next.Until, next.all = max(until, old.Until), all || old.all
 	}
-	p.replace(old, next)
+	p.replace(next)
 }
 
 func (p *Gate) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.replace(p.current.Load(), nil)
+	p.replace(nil)
 }
 
-func (p *Gate) replace(old, next *Pause) {
-	p.current.Store(next)
-	if old != nil {
+func (p *Gate) replace(next *Pause) {
+	if old := p.current.Swap(next); old != nil {
 		close(old.Changed)
 	}
 }

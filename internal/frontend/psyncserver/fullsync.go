@@ -33,14 +33,8 @@ const expiryMargin = 10_000
 
 // firstExpiry returns the earliest expire time of a key and its fields, or 0 if none is set.
 func firstExpiry(rec *store.Record) int64 {
-	end := rec.ExpireTime
-	if rec.Value.Type() == store.TypeHash {
-		hash := collection.HashOf(rec.Value.Body(), 0)
-		if first := hash.NextExpiry(); first != 0 && (end == 0 || first < end) {
-			end = first
-		}
-	}
-	return end
+	body := rec.Value.Body()
+	return collection.Earlier(rec.ExpireTime, body.NextExpiry())
 }
 
 // writeFile writes the view as an RDB file. Unchanged keys are identified by seeded hashes.
