@@ -38,12 +38,8 @@ func Join(args ...string) string {
 }
 
 func isPlain(arg string) bool {
-	for i := range len(arg) {
-		if c := arg[i]; c <= ' ' || c >= 0x7f || c == '"' || c == '\'' {
-			return false
-		}
-	}
-	return arg != ""
+	special := func(c rune) bool { return c <= ' ' || c >= 0x7f || c == '"' || c == '\'' }
+	return arg != "" && !strings.ContainsFunc(arg, special)
 }
 
 func quote(arg string) string {
