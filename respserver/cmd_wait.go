@@ -57,10 +57,7 @@ func waitCommand(c *client, args [][]byte) resp.Value {
 func waitInScript(_ *store.Reader, args [][]byte) resp.Value {
 	_, errCount := resp.ParseInt(args[1])
 	_, errTimeout := resp.ParseTimeout(args[2])
-	if err := cmp.Or(errCount, errTimeout); err != nil {
-		return resp.Err(err)
-	}
-	return resp.Zero
+	return resp.ErrOr(cmp.Or(errCount, errTimeout), resp.Zero)
 }
 
 // waitAOF implements WAITAOF. Every acknowledgment, including the local one, implies an fsync.
