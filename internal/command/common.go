@@ -169,18 +169,8 @@ func remove(tx *store.Tx, key []byte) bool {
 	return true
 }
 
-// is reports whether arg equals the keyword, ignoring case. The keyword must be lower case.
-func is(arg []byte, keyword string) bool {
-	if len(arg) != len(keyword) {
-		return false
-	}
-	for i, c := range arg {
-		if lower(c) != keyword[i] {
-			return false
-		}
-	}
-	return true
-}
+// is abbreviates IsKeyword for the parsers.
+func is(arg []byte, keyword string) bool { return IsKeyword(arg, keyword) }
 
 // IsKeyword reports whether arg equals the keyword, ignoring the case of ASCII letters.
 func IsKeyword(arg []byte, keyword string) bool {
