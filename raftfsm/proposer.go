@@ -68,9 +68,8 @@ type ProposerConfig struct {
 	Health func() map[string]store.Health
 	// Short, if set, reports whether memory or disk space is low. If either is low, scripts may not
 	// add data. If memory is low, no client command may add data. The function must be cheap.
-	Short     func() (memory, disk bool)
-	TickEvery time.Duration // maximum interval between checks in RunTicks; default 100 ms
-	Samples   func() int    // returns maxmemory-samples; default 5
+	Short   func() (memory, disk bool)
+	Samples func() int // returns maxmemory-samples; default 5
 }
 
 // Proposer turns submitted requests into log entries and is the only caller of Raft's Apply. A
@@ -120,7 +119,6 @@ func NewProposer(cfg ProposerConfig) *Proposer {
 	if cfg.Alone == nil {
 		cfg.Alone = func() bool { return false }
 	}
-	cfg.TickEvery = cmp.Or(cfg.TickEvery, 100*time.Millisecond)
 	cfg.HashSeed = cmp.Or(cfg.HashSeed, [2]uint64{random64(), random64()})
 	if cfg.Samples == nil {
 		cfg.Samples = func() int { return defaultSamples }

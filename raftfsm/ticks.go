@@ -11,15 +11,17 @@ const (
 	// expireBatch is the number of expired keys collected at a time: two ticks' worth, so that one
 	// tick is committed while the other is applied.
 	expireBatch = 2 * maxTickKeys
+	// maxTickInterval is the longest time between two checks for expired keys.
+	maxTickInterval = 100 * time.Millisecond
 )
 
 // RunTicks removes expired keys until ctx is done. It checks for them whenever it receives from
-// beats, and at least once per TickEvery. The master proposes removals until no expired keys
-// remain; other nodes do nothing. The beats channel may be nil, but sharing the
-// caller's ticker means that an idle node wakes up less often. RunTicks also drives the background
-// work of session policies.
+// beats, and at least once per maxTickInterval. The master proposes removals until no expired keys
+// remain; other nodes do nothing. The beats channel may be nil, but sharing the caller's ticker
+// means that an idle node wakes up less often. RunTicks also drives the background work of session
+// policies.
 func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
-	timer := time.NewTimer(p.cfg.TickEvery)
+	timer := time.NewTimer(maxTickInterval)
 	defer timer.Stop()
 	buf := make([]store.ExpiredKey, 0, expireBatch)
 	for {
@@ -33,7 +35,7 @@ func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 		for p.expireCycle(ctx, buf); p.maintainSessions(ctx); {
 			p.expireCycle(ctx, buf)
 		}
-		timer.Reset(p.cfg.TickEvery)
+		timer.Reset(maxTickInterval)
 	}
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
-	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/sys/buildinfo"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
@@ -170,9 +169,6 @@ func (i *Instance) Dial(ctx context.Context) (net.Conn, error) {
 
 // Handler returns the HTTP handler of the metrics port. It requires Extensions.HTTP.
 func (i *Instance) Handler() http.Handler { return i.node.http.Handler() }
-
-// Importer returns the node's importer. It exists for the importer package's tests.
-func (i *Instance) Importer() *importer.Importer { return i.node.importer }
 
 // DataAddr returns the first address of the data port, falling back to tls-port. It returns nil if
 // both are disabled.
