@@ -1,12 +1,12 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/sys/codec"
 )
 
 // UserRecord returns the shared record for a user. It contains the length-prefixed rules from
@@ -15,7 +15,7 @@ import (
 func UserRecord(u *acl.User) SharedChange {
 	var b []byte
 	for _, rule := range u.Rules() {
-		b = append(binary.AppendUvarint(b, uint64(len(rule))), rule...)
+		b = codec.AppendBytes(b, rule)
 	}
 	return SharedChange{ID: SharedID{SharedUser, u.Name()}, Contents: string(b)}
 }
@@ -29,13 +29,12 @@ var errUser = errors.New("malformed user record")
 
 func parseUser(name, contents string) (*acl.User, error) {
 	var rules []string
-	for b := []byte(contents); len(b) > 0; {
-		n, size := binary.Uvarint(b)
-		if size <= 0 || n > uint64(len(b)-size) {
-			return nil, errUser
-		}
-		rules = append(rules, string(b[size:size+int(n)]))
-		b = b[size+int(n):]
+	r := codec.Reader{Rest: []byte(contents)}
+	for len(r.Rest) > 0 {
+		rules = append(rules, r.Text())
+	}
+	if r.Bad {
+		return nil, errUser
 	}
 	u, err := acl.New(name).With(rules...)
 	if err != nil {

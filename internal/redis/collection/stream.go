@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"iter"
 	"slices"
+
+	"github.com/holdfast/holdfast/internal/sys/codec"
 )
 
 // Stream is a sequence of entries in the order of their IDs, together with its consumer groups. It
@@ -172,7 +174,7 @@ func (s *Stream) Append(id StreamID, fields [][]byte) bool {
 		value = binary.AppendUvarint(value, uint64(len(fields)/2))
 	}
 	for i := from; i < len(fields); i += step {
-		value = appendString(value, fields[i])
+		value = codec.AppendBytes(value, fields[i])
 	}
 	s.t.putAt(s.len, false, id.encode(make([]byte, 0, maxIDSize)), value)
 	s.len++
@@ -241,7 +243,7 @@ func (s *Stream) addTemplate(strings [][]byte, step int) (number byte) {
 		if len(names)+len(strings[i]) >= maxTemplateSize {
 			return 0
 		}
-		names = appendString(names, strings[i])
+		names = codec.AppendBytes(names, strings[i])
 	}
 	all := s.templates()
 	for template := range elementsOf(all) {
@@ -252,7 +254,7 @@ func (s *Stream) addTemplate(strings [][]byte, step int) (number byte) {
 	if number == maxTemplates || len(all)+len(names)+binary.MaxVarintLen16 > maxTemplateBytes {
 		return 0
 	}
-	s.t.put([]byte{tagTemplates}, appendString(slices.Clone(all), names))
+	s.t.put([]byte{tagTemplates}, codec.AppendBytes(slices.Clone(all), names))
 	return number + 1
 }
 

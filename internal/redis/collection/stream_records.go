@@ -3,6 +3,8 @@ package collection
 import (
 	"encoding/binary"
 	"iter"
+
+	"github.com/holdfast/holdfast/internal/sys/codec"
 )
 
 // A stream is a single tree of records, each of which has a key and a value. Records are encoded
@@ -38,14 +40,9 @@ func (b *keyBuffer) scope(tag byte, names ...[]byte) []byte {
 	b[0] = tag
 	key := b[:1]
 	for _, name := range names {
-		key = appendString(key, name)
+		key = codec.AppendBytes(key, name)
 	}
 	return append(key, 0)
-}
-
-// appendString appends b with a length prefix, like an element of a block.
-func appendString(dst, b []byte) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
 }
 
 // keyPrefix returns the sort key of a record: the first 8 bytes of its key, padded with zeros.

@@ -3,8 +3,9 @@ package resp
 import (
 	"encoding/binary"
 	"errors"
-	"math"
 	"math/bits"
+
+	"github.com/holdfast/holdfast/internal/sys/codec"
 )
 
 // Nodes forward replies to each other in the wire format below. Unlike RESP2, the format preserves
@@ -25,7 +26,7 @@ func (v Value) AppendWire(dst []byte) []byte {
 	case KindDouble:
 		return binary.BigEndian.AppendUint64(dst, uint64(v.num)) // IEEE 754 bits
 	case KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted:
-		return append(binary.AppendUvarint(dst, uint64(len(v.str))), v.str...)
+		return codec.AppendBytes(dst, v.str)
 	case KindArray, KindMap, KindSet, KindPairs, KindNestedMap, KindPush:
 		return v.appendWireElems(binary.AppendUvarint(dst, uint64(v.Len())))
 	default: // no payload
@@ -45,13 +46,13 @@ func (v Value) appendWireElems(dst []byte) []byte {
 func (v Value) WireSize() int {
 	switch v.kind {
 	case KindInt, KindBool:
-		return 1 + uvarintSize(uint64(v.num<<1)^uint64(v.num>>63)) // zigzag encoding
+		return 1 + codec.Len(uint64(v.num<<1)^uint64(v.num>>63)) // zigzag encoding
 	case KindDouble:
 		return 1 + 8
 	case KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted:
-		return 1 + uvarintSize(uint64(len(v.str))) + len(v.str)
+		return 1 + codec.BytesLen(len(v.str))
 	case KindArray, KindMap, KindSet, KindPairs, KindNestedMap, KindPush:
-		size := 1 + uvarintSize(uint64(v.Len()))
+		size := 1 + codec.Len(uint64(v.Len()))
 		for e := range v.All() {
 			size += e.WireSize()
 		}
@@ -60,8 +61,6 @@ func (v Value) WireSize() int {
 		return 1
 	}
 }
-
-func uvarintSize(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }
 
 // ErrMalformed means that the input is not a valid reply.
 var ErrMalformed = errors.New("resp: malformed reply")
@@ -73,92 +72,56 @@ const MaxDepth = 128
 // ParseWire decodes the value at the start of b and returns the number of bytes consumed, or
 // ErrMalformed. Strings in the result alias b. Memory use is at most a constant multiple of len(b).
 func ParseWire(b []byte) (v Value, n int, err error) {
-	w := wireReader{b: b}
+	w := wireReader{codec.Reader{Rest: b}}
 	v = w.value(0)
-	if w.bad {
+	if w.Bad {
 		return None, 0, ErrMalformed
 	}
-	return v, len(b) - len(w.b), nil
+	return v, len(b) - len(w.Rest), nil
 }
 
-// wireReader decodes values from b. The first malformed value permanently marks the reader as bad.
-type wireReader struct {
-	b   []byte
-	bad bool
-}
+// wireReader decodes values in the wire format.
+type wireReader struct{ codec.Reader }
 
 func (w *wireReader) fail() Value {
-	w.b, w.bad = nil, true
+	w.Fail()
 	return None
 }
 
 func (w *wireReader) value(depth int) Value {
-	if len(w.b) == 0 || depth > MaxDepth {
+	if depth > MaxDepth {
 		return w.fail()
 	}
-	v := Value{kind: Kind(w.b[0])}
-	w.b = w.b[1:]
+	v := Value{kind: Kind(w.Byte())}
 	switch v.kind {
 	case KindNone, KindNull, KindNullArray:
 	case KindInt, KindBool:
-		v.num = w.varint()
+		zigzag := w.Uvarint()
+		v.num = int64(zigzag>>1) ^ -int64(zigzag&1)
 		if v.kind == KindBool && v.num&^1 != 0 {
 			return w.fail()
 		}
 	case KindDouble:
-		if len(w.b) < 8 {
-			return w.fail()
-		}
-		v.num = int64(binary.BigEndian.Uint64(w.b)) // IEEE 754 bits
-		w.b = w.b[8:]
+		v.num = int64(bits.ReverseBytes64(w.Fixed64())) // big-endian IEEE 754 bits
 	case KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted:
-		v.str = w.text()
+		v.str = w.Bytes()
 	case KindArray, KindMap, KindSet, KindPairs, KindNestedMap, KindPush:
 		v = aggregate(v.kind, w.elements(depth))
 	default:
 		return w.fail()
 	}
-	if w.bad || (v.kind == KindMap || v.kind == KindPairs || v.kind == KindNestedMap) && v.elems.n%2 != 0 || v.kind == KindFormatted && len(v.str) < formatBytes {
+	if w.Bad || (v.kind == KindMap || v.kind == KindPairs || v.kind == KindNestedMap) && v.elems.n%2 != 0 || v.kind == KindFormatted && len(v.str) < formatBytes {
 		return w.fail()
 	}
 	return v
 }
 
-func (w *wireReader) varint() int64 {
-	n, size := binary.Varint(w.b)
-	if size <= 0 {
-		w.fail()
-		return 0
-	}
-	w.b = w.b[size:]
-	return n
-}
-
-// count reads a length or element count. Each item needs at least one byte, so the count cannot
-// exceed the remaining input.
-func (w *wireReader) count() int {
-	n, size := binary.Uvarint(w.b)
-	if size <= 0 || n > math.MaxInt32 || n > uint64(len(w.b)-size) {
-		w.fail()
-		return 0
-	}
-	w.b = w.b[size:]
-	return int(n)
-}
-
-func (w *wireReader) text() []byte {
-	n := w.count()
-	s := w.b[:n:n]
-	w.b = w.b[n:]
-	return s
-}
-
 func (w *wireReader) elements(depth int) []Value {
-	n := w.count()
+	n := w.Count()
 	list := make([]Value, 0, min(n, maxPrealloc))
 	for range n {
 		e := w.value(depth + 1)
-		if w.bad {
+		if w.Bad {
 			return nil
 		}
 		list = append(list, e)
