@@ -102,7 +102,7 @@ func catch(ctx context.Context, original, mutant *simulator, trials []trial) (st
 		switch r.Guarantee {
 		case "":
 			continue
-		case report.Aborted:
+		case report.Aborted, report.Panicked:
 			return "", fmt.Errorf("seed %d %s", t.seed, outcome(&r))
 		}
 		if again := mutant.run(ctx, t, ""); again.Guarantee != r.Guarantee || again.Trace != r.Trace {

@@ -78,7 +78,7 @@ func TestOnlyAViolationThatReplaysAndNeedsThePatchIsACatch(t *testing.T) {
 		{"violation", violate, pass, "caught in run 1: seed 1 failed with P2"},
 		{"violation in a later seed", either(`[ "$2" = 3 ]`, violate, pass), pass, "caught in run 3: seed 3"},
 		{"simulated hang", `echo '{"Guarantee": "hang"}'`, pass, "caught in run 1: seed 1 failed with hang"},
-		{"panic", panics, pass, "caught in run 1: seed 1 failed with panic"},
+		{"panic", panics, pass, "error: seed 1 failed with panic"},
 		{"harmless patch", pass, pass, "error: 3 seeds passed"},
 		{"timeout in real time", spins, pass, "error: seed 1 was aborted: context deadline exceeded"},
 		{"killed", killed, pass, "error: seed 1 was aborted: signal: killed"},
@@ -88,7 +88,7 @@ func TestOnlyAViolationThatReplaysAndNeedsThePatchIsACatch(t *testing.T) {
 		{"replay passes", either("again", pass, violate), pass, "error: seed 1 does not replay"},
 		{"replay is killed", either("again", killed, violate), pass, "error: seed 1 does not replay"},
 		{"replay differs", either("again", `echo '{"Guarantee": "P2"}'`, violate), pass, "error: seed 1 does not replay"},
-		{"replay panics differently", either("again", `echo 'panic: other' >&2; exit 2`, panics), pass, "error: seed 1 does not replay"},
+		{"replay panics", either("again", panics, violate), pass, "error: seed 1 does not replay"},
 		{"original fails", violate, violate, "error: without the patch, seed 1 failed"},
 		{"original is killed", violate, killed, "error: without the patch, seed 1 was aborted"},
 	} {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"hash/crc32"
 	"iter"
 	"math/rand/v2"
 	"os"
@@ -94,10 +93,10 @@ func (s *simulator) plans(ctx context.Context, first, count uint64) ([]report.Ru
 	return plans, err
 }
 
-var panicMessage = regexp.MustCompile(`(?m)^panic: .*`)
+var panicMessage = regexp.MustCompile(`(?m)^panic: `)
 
-// run runs one trial, and writes its timeline to the named file unless the name is empty. A panic
-// is a violation. If the process ends without a result for any other reason, the run is aborted.
+// run runs one trial, and writes its timeline to the named file unless the name is empty. If the
+// process ends without a result for any reason other than a panic, the run is aborted.
 func (s *simulator) run(ctx context.Context, t trial, timeline string) report.Run {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
@@ -123,9 +122,8 @@ func (s *simulator) run(ctx context.Context, t trial, timeline string) report.Ru
 		return r
 	}
 	r.Guarantee, r.Violation = report.Aborted, fmt.Sprintf("%v\n%.4000s", cmp.Or(ctx.Err(), err), &stderr)
-	if message := panicMessage.Find(stderr.Bytes()); message != nil && ctx.Err() == nil && cmd.ProcessState.Exited() {
-		r.Guarantee, r.Violation = "panic", fmt.Sprintf("%.4000s", &stderr)
-		r.Trace = uint64(crc32.ChecksumIEEE(message)) // the real trace is lost
+	if panicMessage.Match(stderr.Bytes()) && ctx.Err() == nil && cmd.ProcessState.Exited() {
+		r.Guarantee, r.Violation = report.Panicked, fmt.Sprintf("%.4000s", &stderr)
 	}
 	return r
 }

@@ -7,6 +7,10 @@ import "time"
 // its process was killed or ran out of real time. Such a run is not a violation.
 const Aborted = "aborted"
 
+// Panicked takes the place of a guarantee if a node or the simulator itself panicked. Such a run
+// fails, but names no violation.
+const Panicked = "panic"
+
 // Run is the result of one seed.
 type Run struct {
 	Seed  uint64
