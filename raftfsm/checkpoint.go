@@ -33,7 +33,7 @@ func (c *Checkpoints) crossed(before, index uint64, used func() int64) bool {
 	return before/every != index/every
 }
 
-// checkpoint calls Take if the entry at index is a checkpoint. before is the preceding index.
+// checkpoint calls Take if the entry at index is a checkpoint. before is the last applied index.
 func (f *FSM) checkpoint(before, index uint64) {
 	suspect := f.cur.panicked
 	f.cur.panicked = false

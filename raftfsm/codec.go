@@ -28,7 +28,7 @@ func (d *decoder) upTo(limit int) int {
 	return int(n)
 }
 
-// count is like Count, for a list with at most limit elements.
+// count reads the length of a list. Both limit and the size of the input bound the length.
 func (d *decoder) count(limit int) int { return d.upTo(min(limit, len(d.Rest))) }
 
 // db reads a database number. The applier checks that the database exists.

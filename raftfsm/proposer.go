@@ -190,8 +190,8 @@ func (p *Proposer) admit(b *command.Batch, largest int) error {
 	return nil
 }
 
-// isUnknown reports whether the local FSM cannot look up the command. If it can, so can every other
-// node's FSM.
+// isUnknown reports whether the command is unknown to the local FSM. A command that the local FSM
+// knows is also known to every other node's FSM.
 func (p *Proposer) isUnknown(c *command.Call) bool {
 	return !isApplicable(c.Spec) || p.cfg.FSM.cfg.Lookup(c.Spec.FullName()) != c.Spec
 }

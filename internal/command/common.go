@@ -169,7 +169,7 @@ func remove(tx *store.Tx, key []byte) bool {
 	return true
 }
 
-// is abbreviates IsKeyword for the parsers.
+// Parsers use this shorthand for IsKeyword.
 func is(arg []byte, keyword string) bool { return IsKeyword(arg, keyword) }
 
 // IsKeyword reports whether arg equals the keyword, ignoring the case of ASCII letters.

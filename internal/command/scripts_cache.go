@@ -57,7 +57,7 @@ func killSpec(since, summary string) *Spec {
 	}
 }
 
-// parseFlushMode returns a parser that accepts an optional ASYNC or SYNC argument at index at. They
+// parseFlushMode returns a parser that accepts an optional ASYNC or SYNC in args[at]. The two modes
 // behave the same, because a flush only swaps pointers.
 func parseFlushMode(at int, errSyntax error) func(args [][]byte) (none, error) {
 	return func(args [][]byte) (none, error) {

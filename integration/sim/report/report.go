@@ -8,7 +8,7 @@ import "time"
 const Aborted = "aborted"
 
 // Panicked takes the place of a guarantee if a node or the simulator itself panicked. Such a run
-// fails, but names no violation.
+// fails, but does not count as catching a mutant.
 const Panicked = "panic"
 
 // Run is the result of one seed.

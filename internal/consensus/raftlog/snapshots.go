@@ -166,8 +166,8 @@ func (s *Snapshots) Peek(m *raft.SnapshotMeta) (io.ReadCloser, error) {
 	return s.decrypt(m, f), nil
 }
 
-// Time returns the cluster time of a listed snapshot in milliseconds. It obtains the time by
-// passing the result of Peek to read.
+// Time returns the cluster time of a listed snapshot in milliseconds. The read function extracts
+// the time from the reader that Peek returns.
 func (s *Snapshots) Time(m *raft.SnapshotMeta, read func(from io.Reader) (int64, error)) (int64, error) {
 	from, err := s.Peek(m)
 	if err != nil {
