@@ -12,11 +12,13 @@ wait_seconds=30
 port() { echo $(($2 + $1 - 1 + $(offset))); }
 offset() { if [ -f "$run/offset" ]; then cat "$run/offset"; else echo "${OFFSET:-0}"; fi; }
 
-# pid N prints the PID of node N if it is running.
+# pid N prints the PID of node N if it is running. It reads the command line, because only root can
+# read /proc/PID/exe of a process that has disabled core dumps.
 pid() {
-	local id
+	local id program
 	id=$(cat "$run/n$1.pid" 2>/dev/null) || return 1
-	[ "$(readlink "/proc/$id/exe" 2>/dev/null | sed 's/ (deleted)$//')" = "$bin" ] || return 1
+	IFS= read -r -d '' program 2>/dev/null <"/proc/$id/cmdline" || return 1
+	[ "$program" = "$bin" ] || return 1
 	echo "$id"
 }
 
