@@ -52,6 +52,25 @@ func TestSnapshotsHoldStreams(t *testing.T) {
 	}
 }
 
+// A snapshot holds the consumer groups as of its freeze, although changing them does not give the
+// key a new version (P6).
+func TestSnapshotsOmitLaterGroupChanges(t *testing.T) {
+	r := newWaitRig(t)
+	for key, entries := range map[string]int{"small": 2, "large": 1000} {
+		r.submit(transaction(nil, slices.Repeat([]command.Request{r.request(0, "XADD "+key+" 1-* f v")}, entries)...))
+		r.do(0, "XGROUP CREATE "+key+" g 0")
+	}
+	want, frozen := r.snapshot(), r.freeze()
+	defer frozen.Release()
+	for range 2 {
+		r.do(0, "XREADGROUP GROUP g c COUNT 1 STREAMS small large > >")
+	}
+	var got memorySink
+	if err := frozen.Persist(&got); err != nil || !bytes.Equal(got.Bytes(), want) {
+		t.Errorf("the snapshot includes a later change (%v)", err)
+	}
+}
+
 // Loading an export into Redis gives the same streams as executing the original commands there.
 func TestRedisLoadsExportedStreams(t *testing.T) {
 	table, d := fullTable(t), dice.New(testkit.Seed(t))

@@ -42,20 +42,17 @@ func (r *Reader) share(e *Entry) collection.Body {
 		return collection.Body{}
 	}
 	v := e.Value()
-	if r.tx != nil && v.tree != nil && r.tx.changed(e.entry) {
+	if r.tx != nil && v.tree != nil && r.tx.undo.changed(e.entry) {
 		r.work += treeWork
 	}
 	return v.Body()
 }
 
-// changed reports whether e has changed since the last savepoint.
-func (tx *Tx) changed(e entry) bool { return e.version > tx.undo.ops }
-
 // replaceWork returns the cost of replacing the value of e with v, which is derived from it. The
 // tree may be shared on some nodes, so a command's or script's first change always pays for copying
 // the path to a block.
 func (tx *Tx) replaceWork(e entry, v Value) int64 {
-	if v.tree != nil && e.keys.borrow(e.value).tree != nil && tx.changed(e) {
+	if v.tree != nil && e.keys.borrow(e.value).tree != nil && tx.undo.changed(e) {
 		return 0
 	}
 	return v.storeWork()

@@ -90,7 +90,8 @@ func (e *Entry) StringLen() int { return int(e.borrow().size) }
 // ExpireTime returns the cluster time (ms) at which the key expires, or 0 if it has no TTL.
 func (e *Entry) ExpireTime() int64 { return e.expireTime }
 
-// Version returns the number of the operation that last changed the key.
+// Version returns the number of the operation that last changed the key, not counting
+// Tx.ReplaceMetadata.
 func (e *Entry) Version() uint64 { return e.version }
 
 // Size returns the memory usage of the key and its value in bytes, as reported by MEMORY USAGE. It

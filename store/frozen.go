@@ -20,6 +20,10 @@ type Record struct {
 	Version    uint64
 }
 
+// ChangedSince reports whether the key may have changed after the operation with the given number.
+// It is always true for a stream, whose version does not cover its consumer groups.
+func (r *Record) ChangedSince(op uint64) bool { return r.Version > op || r.Value.typ == TypeStream }
+
 // Live reports whether the key exists at the given time (ms). It returns false if the key has
 // expired or all of its fields have.
 func (r *Record) Live(now int64) bool {
@@ -241,21 +245,22 @@ func (f *Frozen) readChunk(part *frozenDB, batch []record, copies *buffer) (reco
 	defer f.store.mu.RUnlock()
 	var buf [2 * chunkLen]entry
 	for ; part.next < 1<<part.chunkBits && len(batch) == 0; part.next++ {
-		for _, e := range part.keys.chunk(buf[:0], part.next, part.chunkBits) {
-			if e.version <= part.maxVersion && part.chunkOf(e.hash) == part.next {
-				batch = append(batch, e.record(copies))
-			}
-		}
 		for _, rec := range part.saved[part.next] {
 			if rec.pinned.size > 0 {
 				rec.value = part.keys.exportTo(copies, rec.pinned)
 			}
 			batch, saved = append(batch, rec), true
 		}
+		for _, e := range part.keys.chunk(buf[:0], part.next, part.chunkBits) {
+			if e.version <= part.maxVersion && part.chunkOf(e.hash) == part.next {
+				batch = append(batch, e.record(copies))
+			}
+		}
 	}
 	if saved {
-		slices.SortFunc(batch, compareRecords)
-		// A key is both saved and unchanged if its change was undone.
+		// A saved key still has its old version if the change was undone or affected only a stream's
+		// metadata. The saved record comes first, so it is the one that remains.
+		slices.SortStableFunc(batch, compareRecords)
 		batch = slices.CompactFunc(batch, func(a, b record) bool { return a.key == b.key })
 	}
 	return batch, saved

@@ -143,7 +143,7 @@ func (tx *Tx) merge(e entry, c *Change) bool {
 		return false
 	}
 	after := &tx.changes[at].After
-	if e.version <= tx.undo.ops {
+	if !tx.undo.changed(e) {
 		m.overwritten = append(m.overwritten, overwritten{at, *after})
 	}
 	if after.ExpireTime = c.After.ExpireTime; c.Kind == ChangedKey {

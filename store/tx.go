@@ -166,9 +166,13 @@ func (tx *Tx) Append(e *Entry, suffix []byte) {
 // Replace sets the entry's value and preserves its TTL. If the value is an empty collection, the
 // key is removed instead. Replace charges only for a small change, so a caller that changes much of
 // a collection must charge for the rest.
-func (tx *Tx) Replace(e *Entry, v Value) { tx.replace(e.entry, v) }
+func (tx *Tx) Replace(e *Entry, v Value) { tx.replace(e.entry, v, tx.version()) }
 
-func (tx *Tx) replace(e entry, v Value) {
+// ReplaceMetadata is like Replace for a stream whose entries are unchanged. The key keeps its
+// version, so that consumers do not abort transactions that watch it; see Record.ChangedSince.
+func (tx *Tx) ReplaceMetadata(e *Entry, v Value) { tx.replace(e.entry, v, e.version) }
+
+func (tx *Tx) replace(e entry, v Value, version uint64) {
 	if v.typ != TypeString && v.elements == 0 {
 		tx.remove(e)
 		return
@@ -176,7 +180,7 @@ func (tx *Tx) replace(e entry, v Value) {
 	tx.holdChanged(e, v)
 	tx.work += tx.replaceWork(e, v)
 	st := e.state
-	st.value, st.sum, st.version = e.keys.put(v), v.sum(tx.store.seeds.value), tx.version()
+	st.value, st.sum, st.version = e.keys.put(v), v.sum(tx.store.seeds.value), version
 	tx.assign(e, st)
 }
 
@@ -358,7 +362,7 @@ func (tx *Tx) expire(db int, e entry) entry {
 	fields := e.keys.borrow(e.value).Len()
 	rest := tx.editExpired(e)
 	tx.work += expiryWork(e.keys.borrow(e.value), rest)
-	tx.replace(e, rest)
+	tx.replace(e, rest, tx.version())
 	tx.sessions.fieldsExpired(e)
 	tx.notify(ClassHash, EventFieldsExpired, db, e.key())
 	tx.events[len(tx.events)-1].Number = uint64(fields - rest.Len())

@@ -14,8 +14,7 @@ type undo struct {
 	// These fields hold the value of len(changes) when the databases, the system state and the
 	// session tables were last saved. Each needs to be saved only once between two savepoints.
 	databases, system, sessions int
-	last                        int    // len(changes) at the last savepoint
-	ops                         uint64 // operation counter at the last savepoint
+	last                        int // len(changes) at the last savepoint
 }
 
 // change is one undo record, usually for a single entry. Whatever a change displaced stays
@@ -59,11 +58,17 @@ func (u *undo) add(c change) {
 	u.changes = append(u.changes, c)
 }
 
+// changed reports whether e has changed since the last savepoint.
+func (u *undo) changed(e entry) bool {
+	i := int(e.undo)
+	return i >= u.last && i < len(u.changes) && u.changes[i].entry == e
+}
+
 // assigning must be called before a linked entry's state is replaced by one with the given value.
 // It reports whether the current value is no longer needed afterward.
 func (u *undo) assigning(e entry, next storedValue) (free bool) {
 	// Only the entry's first change since the savepoint needs an undo record.
-	if i := int(e.undo); i < u.last || i >= len(u.changes) || u.changes[i].entry != e {
+	if !u.changed(e) {
 		u.add(change{kind: touched, entry: e, state: e.state})
 	}
 	if next == e.value {
@@ -147,7 +152,7 @@ type Savepoint struct {
 // completes or UndoTo rolls back to an earlier one.
 func (tx *Tx) Savepoint() Savepoint {
 	tx.sessions.settle()
-	tx.undo.last, tx.undo.ops = len(tx.undo.changes), tx.store.sys.Ops
+	tx.undo.last = len(tx.undo.changes)
 	return Savepoint{
 		changes: tx.undo.last, events: len(tx.events), recorded: len(tx.changes), merged: len(tx.merges.overwritten),
 		held: tx.held.bytes, ops: tx.store.sys.Ops, op: tx.op, rng: tx.rng, edits: tx.undo.edits.Savepoint(),
@@ -163,7 +168,7 @@ func (tx *Tx) UndoTo(p Savepoint) {
 		tx.revert(&u.changes[i])
 	}
 	u.truncate(p.changes)
-	u.ops, tx.held.bytes, tx.held.values = p.ops, p.held, nil
+	tx.held.bytes, tx.held.values = p.held, nil
 	tx.unmerge(p.merged)
 	tx.store.sys.Ops, tx.op, tx.rng = p.ops, p.op, p.rng
 	clear(tx.events[p.events:])

@@ -113,7 +113,7 @@ func (s *streamEdit) setGroup(op *groupOp, event string) resp.Value {
 	}
 	s.tx.SpendChanges(2)
 	s.SetGroup(op.group)
-	s.store(event)
+	s.storeMetadata(event)
 	return resp.OK
 }
 
@@ -136,7 +136,7 @@ func destroyGroup(tx *store.Tx, op groupOp) resp.Value {
 	tx.SpendChanges(8)
 	deleted := s.DeleteGroup(op.group.Name)
 	if deleted {
-		s.store("xgroup-destroy")
+		s.storeMetadata("xgroup-destroy")
 	}
 	return resp.Flag(deleted)
 }
@@ -163,7 +163,7 @@ func createConsumer(s *streamEdit, op *groupOp) resp.Value {
 		return resp.Zero
 	}
 	s.SetConsumer(op.group.Name, collection.Consumer{Name: op.consumer, SeenTime: s.tx.Now(), ActiveTime: neverActive})
-	s.store("xgroup-createconsumer")
+	s.storeMetadata("xgroup-createconsumer")
 	return resp.One
 }
 
@@ -173,7 +173,7 @@ func deleteConsumer(s *streamEdit, op *groupOp) resp.Value {
 		return resp.Err(resp.ErrWork)
 	}
 	if s.DeleteConsumer(op.group.Name, op.consumer) {
-		s.store("xgroup-delconsumer")
+		s.storeMetadata("xgroup-delconsumer")
 	}
 	return resp.Int(int64(pending))
 }
@@ -225,9 +225,9 @@ func editConsumer(tx *store.Tx, key, group, consumer []byte) (c consumerEdit, er
 func (c *consumerEdit) store() {
 	c.SetGroup(c.group)
 	if c.SetConsumer(c.group.Name, c.consumer) {
-		c.streamEdit.store("xgroup-createconsumer")
+		c.storeMetadata("xgroup-createconsumer")
 	} else {
-		c.streamEdit.store()
+		c.storeMetadata("")
 	}
 }
 

@@ -59,7 +59,7 @@ func xack(tx *store.Tx, op idsOp) resp.Value {
 		}
 	}
 	if acknowledged > 0 {
-		s.store()
+		s.storeMetadata("")
 	}
 	return resp.Int(acknowledged)
 }

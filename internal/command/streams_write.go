@@ -48,7 +48,7 @@ type streamEdit struct {
 }
 
 // editStream opens the stream at key, which is empty if the key does not exist. If the command
-// changes the stream, it must call store.
+// changes the stream, it must call store or storeMetadata.
 func editStream(tx *store.Tx, key []byte) (streamEdit, error) {
 	e, err := find(&tx.Reader, key, store.TypeStream)
 	if e != nil {
@@ -57,8 +57,8 @@ func editStream(tx *store.Tx, key []byte) (streamEdit, error) {
 	return streamEdit{Stream: tx.Edit(e).Stream(), tx: tx, key: key, e: e}, err
 }
 
-// store stores the stream, creating the key if necessary, and records the events. If none are
-// given, it records a ClassGroup event.
+// store stores a stream whose entries have changed, creating the key if necessary, and records the
+// events.
 func (s *streamEdit) store(events ...string) {
 	if v := store.CollectionValue(store.TypeStream, s.Body()); s.e != nil {
 		s.tx.Replace(s.e, v)
@@ -68,8 +68,20 @@ func (s *streamEdit) store(events ...string) {
 	for _, event := range events {
 		s.tx.Notify(store.ClassStream, event, s.key)
 	}
-	if len(events) == 0 {
+}
+
+// storeMetadata is like store if only the consumer groups or the state have changed. As in Redis,
+// that does not affect WATCH. If event is empty, it records a ClassGroup event.
+func (s *streamEdit) storeMetadata(event string) {
+	if s.e == nil {
+		s.store(event)
+		return
+	}
+	s.tx.ReplaceMetadata(s.e, store.CollectionValue(store.TypeStream, s.Body()))
+	if event == "" {
 		s.tx.Notify(store.ClassGroup, "group", s.key)
+	} else {
+		s.tx.Notify(store.ClassStream, event, s.key)
 	}
 }
 
@@ -369,6 +381,6 @@ func xsetid(tx *store.Tx, op xsetidOp) resp.Value {
 	case !s.SetState(state):
 		return resp.Err(resp.ErrBelowLength)
 	}
-	s.store("xsetid")
+	s.storeMetadata("xsetid")
 	return resp.OK
 }

@@ -224,8 +224,7 @@ The following behavior differs from Redis:
 - If a consumer has more than about 100,000 pending entries, XGROUP DELCONSUMER exceeds the
   [work limit](../consistency.md#command-limits), and so may XPENDING with IDLE. List the entries in
   batches with plain XPENDING, and acknowledge or claim them first.
-- Changing a consumer group, as XREADGROUP and XACK do, aborts transactions that WATCH the stream
-  and invalidates it in client-side caches.
+- Changing a consumer group, as XREADGROUP and XACK do, invalidates the stream in client-side caches.
 - NOGROUP errors truncate key and group names that are longer than 8 bytes.
 `
 

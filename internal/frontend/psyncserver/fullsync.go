@@ -56,7 +56,7 @@ func (u *Server) writeFile(to io.Writer, view *store.Frozen, r *Request, seed st
 		var unchanged []uint64
 		epoch := view.DBMeta(db).Epoch
 		err := view.Each(db, func(rec store.Record) error {
-			if end := firstExpiry(&rec); r.Since == 0 || max(epoch, rec.Version) > r.Since || end != 0 && end < horizon {
+			if end := firstExpiry(&rec); r.Since == 0 || epoch > r.Since || rec.ChangedSince(r.Since) || end != 0 && end < horizon {
 				lost = writeKey(f, &rec, r.FieldTTLs) || lost
 				return f.Err()
 			}

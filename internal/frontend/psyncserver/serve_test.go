@@ -150,11 +150,12 @@ func TestStandbyReceivesOnlyChangedKeys(t *testing.T) {
 	for _, line := range []string{"SET a 1", "SET b 1", "SET gone 1", "SET timed 1", "SELECT 1", "SET swapped 1", "SELECT 0"} {
 		here.line(t, line)
 	}
+	here.line(t, "XADD queue 1 f v")
 	s := connect(t, u, Request{FieldTTLs: true})
 	s.line(t)
 	s.keys(t)
 	since := u.Status()[0].Op
-	for _, line := range []string{"SET b 2", "DEL gone", "PEXPIREAT timed 4000000000000", "SET new 1", "SWAPDB 1 2"} {
+	for _, line := range []string{"SET b 2", "DEL gone", "PEXPIREAT timed 4000000000000", "SET new 1", "SWAPDB 1 2", "XGROUP CREATE queue g 0"} {
 		here.line(t, line)
 	}
 	s = connect(t, u, Request{FieldTTLs: true, Since: since})
@@ -163,7 +164,7 @@ func TestStandbyReceivesOnlyChangedKeys(t *testing.T) {
 	}
 	got := s.keys(t)
 	slices.Sort(got)
-	if want := []string{"1 unchanged", "b", "new", "swapped", "timed"}; !slices.Equal(got, want) {
+	if want := []string{"1 unchanged", "b", "new", "queue", "swapped", "timed"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	// The standby's clock is ahead, so it may have expired the key already.
@@ -176,7 +177,7 @@ func TestStandbyReceivesOnlyChangedKeys(t *testing.T) {
 	if got := s.line(t); strings.HasSuffix(got, " CHANGES") {
 		t.Errorf("got %s", got)
 	}
-	if got := s.keys(t); len(got) != 5 {
+	if got := s.keys(t); len(got) != 6 {
 		t.Errorf("got %q, want all keys", got)
 	}
 }

@@ -168,7 +168,7 @@ func (r *Replicator) executeInScratch(effects []command.Effect) (written []store
 		switch k, size := peek(scratch, name); {
 		case size == 0:
 			rest = append(rest, effect(name.db, "DEL", []byte(name.key)))
-		case k.Version <= loaded:
+		case !k.ChangedSince(loaded):
 		case size > r.cfg.Memory.Budget(): // each value is serialized whole
 			return nil, nil, errTooExpensive
 		default:

@@ -20,7 +20,7 @@ func TestExpensiveCommandsAreAppliedOnce(t *testing.T) {
 	t.Parallel()
 	addr := testkit.StartRedis(t, "--databases", "20").Addr()
 	testkit.MustDial(t, addr).MustDo(t, "EVAL", "for i = 1, 1000 do redis.call('SADD', 's', 'member' .. i) end", "0")
-	run(t, addr, "RPUSH list a")
+	run(t, addr, "RPUSH list a", "XADD queue 1 f v")
 	c := following(t, primacy.Redis, addr)
 	ctx, cancel := context.WithCancel(t.Context())
 	var updates sync.WaitGroup
@@ -31,7 +31,8 @@ func TestExpensiveCommandsAreAppliedOnce(t *testing.T) {
 	const overLimit, halfLimit = 2500, 1300 // number of times that the set is read
 	intersect := func(to string, times int) string { return "SINTERSTORE " + to + strings.Repeat(" s", times) }
 	run(t, addr, "INCR n", intersect("a", overLimit), "INCR n",
-		"MULTI", "INCR n", intersect("b", halfLimit), intersect("c", halfLimit), "DEL list", "PEXPIREAT b "+expireTime, "EXEC", "INCR n")
+		"MULTI", "INCR n", intersect("b", halfLimit), intersect("c", halfLimit), "DEL list", "PEXPIREAT b "+expireTime,
+		"XGROUP CREATE queue g 0", "EXEC", "INCR n")
 	c.checkEqual()
 	cancel()
 	updates.Wait()
