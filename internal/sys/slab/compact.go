@@ -1,6 +1,6 @@
 package slab
 
-// Reclaimable returns the number of bytes that Drain would free.
+// Reclaimable returns the size in bytes of the slabs that Drain would free.
 func (a *Arena) Reclaimable() int64 {
 	var slabs int64
 	for i := range a.classes {
@@ -45,10 +45,12 @@ const trimSlabs = 16
 func (a *Arena) Trim() (more bool) {
 	for range min(trimSlabs, len(a.empty)) {
 		i, _ := pop(&a.empty)
+		resident := int64(a.slabs[i].resident)
 		a.pages.put(a.slabs[i].memory)
+		a.pages.use(-resident)
 		a.slabs[i] = slab{allocated: &noSlots}
 		a.unused = append(a.unused, i)
-		a.usage.Resident -= slabSize
+		a.usage.Resident -= resident
 	}
 	return len(a.empty) > 0
 }

@@ -12,11 +12,12 @@ import (
 // regionSize is the size of each mapping. Pages use no memory until they are written.
 const regionSize = 64 * slabSize
 
+var pageSize = int32(unix.Getpagesize())
+
 var offHeap, peakOffHeap atomic.Int64
 
-// OffHeap returns the size in bytes of the slabs that all arenas in the process hold outside the Go
-// heap, and the highest size so far. The Go runtime's statistics and GOMEMLIMIT do not include this
-// memory.
+// OffHeap returns the memory in bytes that all arenas in the process use outside the Go heap, and
+// the highest value so far. The Go runtime's statistics and GOMEMLIMIT do not include this memory.
 func OffHeap() (now, peak int64) { return offHeap.Load(), peakOffHeap.Load() }
 
 // pages supplies an arena with memory from anonymous mappings.
@@ -44,16 +45,17 @@ func (p *pages) get() *memory {
 			p.free = append(p.free, (*memory)(region[at:]))
 		}
 	}
-	p.owner.account(slabSize)
 	m, _ := pop(&p.free)
 	return m
 }
 
 func (p *pages) put(m *memory) {
 	_ = unix.Madvise(m[:], unix.MADV_DONTNEED) // fails only for locked memory, which stays usable
-	p.owner.account(-slabSize)
 	p.free = append(p.free, m)
 }
+
+// use records a change in the number of bytes that the kernel has to back.
+func (p *pages) use(bytes int64) { p.owner.account(bytes) }
 
 func (p *pages) release() (more bool) {
 	p.free = nil
@@ -94,6 +96,6 @@ func (m *mappings) releaseAll() {
 func (m *mappings) account(bytes int64) {
 	m.inUse += bytes
 	if now := offHeap.Add(bytes); now > peakOffHeap.Load() {
-		peakOffHeap.Store(now) // a concurrent update may be lost, which is off by one slab
+		peakOffHeap.Store(now) // a concurrent update may be lost, which is off by a few pages
 	}
 }

@@ -74,3 +74,21 @@ func TestUnreachableArenaIsReleased(t *testing.T) {
 		return nil
 	})
 }
+
+// A size class with few objects counts as the pages that the kernel has backed, not as a slab.
+func TestOnlyUsedPagesAreCounted(t *testing.T) {
+	a, resident := newArena(t), map[uintptr]bool{}
+	for size := 32; size <= slab.MaxSize; size += size / 8 {
+		o := alloc(a, size, 1)
+		clear(a.Bytes(o.ref))
+		pageSize := uintptr(os.Getpagesize())
+		for at := range slabSize / pageSize {
+			if page := (addressOf(a, o)/pageSize + at) * pageSize; pageState(t, page) == "resident" {
+				resident[page] = true
+			}
+		}
+	}
+	if want := int64(len(resident) * os.Getpagesize()); a.Usage().Resident != want || offHeap() != want {
+		t.Errorf("usage is %+v with %d bytes off the heap, but %d are resident", a.Usage(), offHeap(), want)
+	}
+}

@@ -57,6 +57,7 @@ type slab struct {
 	size      uint16 // slot size in bytes
 	count     uint16 // number of allocated slots
 	listed    int32  // index in class.partial, if the slab is neither full nor draining
+	resident  int32  // bytes of memory that may have been written, in whole pages
 	class     uint8
 	draining  bool // see Arena.Drain
 }
@@ -69,7 +70,8 @@ type class struct {
 	free    int     // free slots in those slabs
 }
 
-// Usage describes the memory of an Arena, in bytes.
+// Usage describes the memory of an Arena, in bytes. A slab counts only up to the last page that it
+// has used, because the kernel does not back the rest.
 type Usage struct {
 	Allocated int64 // allocated slots
 	Active    int64 // slabs with at least one allocated slot
@@ -110,8 +112,22 @@ func (a *Arena) Alloc(size int) Ref {
 	if int(s.count) == s.capacity() {
 		a.unlist(i)
 	}
+	slot := word*64 + bit
+	if end := int32(slot+1) * int32(s.size); end > s.resident {
+		a.extend(s, end)
+	}
 	a.usage.Allocated += int64(s.size)
-	return Ref(i+1)<<slotBits | Ref(word*64+bit)
+	return Ref(i+1)<<slotBits | Ref(slot)
+}
+
+// extend accounts for the pages that hold the first end bytes of an active slab. Alloc takes the
+// lowest free slot, so a slab's used pages are contiguous.
+func (a *Arena) extend(s *slab, end int32) {
+	added := (end+pageSize-1)/pageSize*pageSize - s.resident
+	s.resident += added
+	a.usage.Active += int64(added)
+	a.usage.Resident += int64(added)
+	a.pages.use(int64(added))
 }
 
 // Free frees a slot. It panics if the slot is not allocated.
@@ -135,7 +151,7 @@ func (a *Arena) Free(r Ref) {
 		a.unlist(i)
 	}
 	a.empty = append(a.empty, i)
-	a.usage.Active -= slabSize
+	a.usage.Active -= int64(s.resident)
 }
 
 // Bytes returns the contents of a slot, which may be longer than the size passed to Alloc. The
@@ -168,11 +184,10 @@ func (a *Arena) newSlab(class uint8) int32 {
 			a.slabs = append(a.slabs, slab{})
 		}
 		a.slabs[i] = slab{memory: a.pages.get(), allocated: new(bitmap)}
-		a.usage.Resident += slabSize
 	}
 	s := &a.slabs[i]
 	s.class, s.size, s.draining = class, classSizes[class], false
-	a.usage.Active += slabSize
+	a.usage.Active += int64(s.resident)
 	return i
 }
 
