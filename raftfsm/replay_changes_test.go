@@ -52,6 +52,7 @@ georadius g 1 1 1 km store z -> z; georadiusbymember g a 1 km storedist z -> z
 expire l2 999 ->; expire t2 999 ->; expire z 999 ->
 xadd x 3 f v -> x; xtrim x maxlen 1 -> x; xdel x 1 -> x; xsetid x 3 -> x; xack x g 1 -> x; xack x g 2 ->
 xreadgroup group g c streams x > -> x; xclaim x g d 0 1 -> x; xautoclaim x g d 0 - -> x
+xdelex x ids 1 1 -> x; xackdel x g ids 1 1 -> x; xnack x g fail ids 1 1 -> x; xnack x g fail ids 1 2 ->
 xgroup create x g2 0 ->; xgroup createconsumer x g d ->; xgroup setid x g 0 -> x; xgroup destroy x g -> x; xgroup delconsumer x g c -> x
 pfadd p x -> p; pfmerge p p2 -> p
 flushdb -> g h l l2 p p2 s s2 t t2 x z; swapdb 0 1 -> g h l l2 p p2 s s2 t t2 x z`

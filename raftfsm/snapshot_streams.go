@@ -131,8 +131,12 @@ func (r *streamReader) extend(record string, args [][]byte) bool {
 	case record == "XCONSUMER" && r.hasGroup && parseNumbers(n[:2], args[1:]):
 		return r.SetConsumer(r.group, collection.Consumer{Name: name, SeenTime: n[0], ActiveTime: n[1]})
 	case record == "XPENDING" && r.hasGroup && parseNumbers(n[:], args[1:]):
-		_, known := r.Consumer(r.group, name)
-		return known && r.SetPending(r.group, collection.PendingEntry{ID: idOf(n[:]), Consumer: name, DeliveryTime: n[2], DeliveryCount: n[3]})
+		p := collection.PendingEntry{ID: idOf(n[:]), Consumer: name, DeliveryTime: n[2], DeliveryCount: n[3]}
+		_, valid := r.Consumer(r.group, name)
+		if p.IsReleased() {
+			valid = len(name) == 0
+		}
+		return valid && r.SetPending(r.group, p)
 	}
 	return false
 }

@@ -20,7 +20,7 @@ import (
 // A node that restores a snapshot has the same streams as one that applied the log, and later
 // commands have the same effect on both (P6).
 func TestSnapshotsHoldStreams(t *testing.T) {
-	r, twin, d := newWaitRig(t), newWaitRig(t), dice.New(testkit.Seed(t))
+	r, twin, d := newWaitRig(t), newWaitRig(t), dice.New(testkit.Seed(t)).All()
 	both := func(lines ...[]string) {
 		t.Helper()
 		for _, line := range lines {

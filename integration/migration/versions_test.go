@@ -55,6 +55,21 @@ XADD jobs 1-* n 2
 XADD jobs KEEPREF MAXLEN ~ 5 LIMIT 10 1-* n 3
 XADD jobs DELREF 1-* n 4
 XDELEX jobs KEEPREF IDS 1 1-1
+XADD jobs 1-* n 5
+XADD jobs 1-* n 6
+XADD jobs 1-* n 7
+XADD jobs 1-* n 8
+XGROUP CREATE jobs workers 0
+XGROUP CREATE jobs audit $
+XREADGROUP GROUP workers a STREAMS jobs >
+XNACK jobs workers SILENT IDS 2 1-2 1-5
+XNACK jobs audit FATAL IDS 1 1-6 FORCE
+XREADGROUP GROUP workers b COUNT 1 CLAIM 100000 STREAMS jobs >
+XACKDEL jobs workers ACKED IDS 2 1-3 1-6
+XACK jobs workers 1-4
+XTRIM jobs MINID 1-7 ACKED
+XDELEX jobs DELREF IDS 1 1-7
+XADD jobs DELREF MINID 1-1 1-* n 9
 XADD once IDMP producer message * n 1
 XADD once IDMP producer message * n 1
 XADD once IDMPAUTO producer * n 2

@@ -30,11 +30,16 @@ func compareRandomCommands(t *testing.T, o testkit.Oracle, server *testkit.Redis
 	if testing.Short() {
 		rounds = 4
 	}
+	if o.Has("8.8") { // trimming with ACKED may stop at the end of a stream node
+		testkit.MustDial(t, server.Addr()).MustDo(t, "CONFIG", "SET", "stream-node-max-entries", "0", "stream-node-max-bytes", "0")
+	}
 	d := dice.New(testkit.Seed(t)).For(o)
 	for round := range rounds {
 		commands, proto := d.Commands(500), 2+round%2
 		if round%4 >= 2 && !o.Has("7.4 valkey-8.0") {
 			commands = append(commands, d.StreamCommands(500)...)
+		} else if round%4 >= 2 && o.Has("8.8") {
+			commands = append(commands, d.ReferenceCommands(1000)...)
 		}
 		if difference(t, server, commands, proto) == "" {
 			continue

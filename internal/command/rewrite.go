@@ -9,7 +9,7 @@ import (
 // RewriteNewer returns the commands to execute for a command that Redis or Valkey has replicated.
 // It drops the conditions of SET and MSETEX, because the command has already succeeded at the
 // source, and because Redis 8 accepts combinations of conditions that Holdfast rejects. It also
-// translates or drops stream commands and options that Holdfast lacks, if the result is the same.
+// drops the stream commands and options that Holdfast lacks, none of which changes the entries.
 // Other commands are returned unchanged.
 func RewriteNewer(args [][]byte) [][][]byte {
 	switch strings.ToLower(string(args[0])) {

@@ -12,10 +12,12 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// StreamSpecs returns the stream commands. They behave as in Redis 7.2.
+// StreamSpecs returns the stream commands. They behave as in Redis 7.2, or as in the later version
+// that introduced them.
 func StreamSpecs() []*Spec {
 	return grouped("stream", slices.Concat(
-		streamRangeSpecs(), streamWriteSpecs(), streamReadSpecs(), pendingSpecs(), []*Spec{xgroupSpec(), xinfoSpec()},
+		streamRangeSpecs(), streamWriteSpecs(), streamReadSpecs(), pendingSpecs(), referenceSpecs(),
+		[]*Spec{xgroupSpec(), xinfoSpec()},
 	)...)
 }
 

@@ -147,7 +147,7 @@ func (x *streamInfo) groups() resp.Value {
 
 func (x *streamInfo) fullGroup(g collection.Group) resp.Value {
 	pending := describeEach(x.r, pendingFrom(x.r, &x.s, g.Name, collection.StreamID{}), x.count, func(p collection.PendingEntry) resp.Value {
-		return row(x.r, idReply(p.ID), nameReply(x.r, p.Consumer), resp.Int(p.DeliveryTime), resp.Int(p.DeliveryCount))
+		return row(x.r, idReply(p.ID), nameReply(x.r, p.Consumer), resp.Int(max(p.DeliveryTime, 0)), resp.Int(p.DeliveryCount))
 	})
 	consumers := describeEach(x.r, x.s.Consumers(g.Name), math.MaxInt64, func(c collection.Consumer) resp.Value {
 		return x.fullConsumer(g.Name, &c)

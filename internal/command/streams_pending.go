@@ -54,7 +54,7 @@ func xack(tx *store.Tx, op idsOp) resp.Value {
 	}
 	var acknowledged int64
 	for _, id := range op.ids {
-		if s.spendPending(op.group, nil); tx.Left() >= 0 && s.DeletePending(op.group, id) {
+		if s.acknowledge(op.group, id) {
 			acknowledged++
 		}
 	}
@@ -62,6 +62,18 @@ func xack(tx *store.Tx, op idsOp) resp.Value {
 		s.storeMetadata("")
 	}
 	return resp.Int(acknowledged)
+}
+
+// acknowledge removes a pending entry and reports whether it existed. It does nothing at the work
+// limit.
+func (s *streamEdit) acknowledge(group []byte, id collection.StreamID) bool {
+	s.spendPending(group, nil)
+	return s.tx.Left() >= 0 && s.DeletePending(group, id)
+}
+
+// isIdle reports whether p was released, or delivered at least minIdle milliseconds before now.
+func isIdle(p *collection.PendingEntry, minIdle, now int64) bool {
+	return p.IsReleased() || idleFor(p.DeliveryTime, now) >= minIdle
 }
 
 // idleFor returns the number of milliseconds from since to now. A time that was imported from Redis
@@ -124,7 +136,11 @@ func xpending(r *store.Reader, op xpendingOp) resp.Value {
 		if int64(len(list)) >= op.count || op.ids.end.Less(p.ID) {
 			break
 		}
-		if idle := idleFor(p.DeliveryTime, r.Now()); idle >= op.minIdle {
+		idle := idleFor(p.DeliveryTime, r.Now())
+		if p.IsReleased() {
+			idle = -1
+		}
+		if isIdle(&p, op.minIdle, r.Now()) {
 			list = append(list, row(r, idReply(p.ID), nameReply(r, p.Consumer), resp.Int(idle), resp.Int(p.DeliveryCount)))
 		}
 	}
@@ -237,7 +253,7 @@ func parseXClaim(args [][]byte) (claimOp, error) {
 		case len(rest) > 1:
 			err, rest = op.parseOption(rest[0], rest[1]), rest[1:]
 		default:
-			err = resp.UnknownClaimOption(rest[0])
+			err = resp.UnknownStreamOption("XCLAIM", rest[0])
 		}
 	}
 	return op, err
@@ -263,7 +279,7 @@ func (op *claimOp) parseOption(option, value []byte) (err error) {
 	case is(option, "lastid"):
 		op.lastID, err = parseStreamID(value, 0)
 	default:
-		err = resp.UnknownClaimOption(option)
+		err = resp.UnknownStreamOption("XCLAIM", option)
 	}
 	return err
 }
@@ -334,7 +350,7 @@ func xclaim(tx *store.Tx, op claimOp) resp.Value {
 		switch i, exists := c.Search(id); {
 		case pending && !exists:
 			c.dropPending(p)
-		case pending && idleFor(p.DeliveryTime, tx.Now()) >= op.minIdle:
+		case pending && isIdle(&p, op.minIdle, tx.Now()):
 			claimed = append(claimed, c.claim(&op, p, i))
 		case !pending && exists && op.force:
 			claimed = append(claimed, c.claim(&op, collection.PendingEntry{ID: id, DeliveryCount: 1}, i))
@@ -389,7 +405,7 @@ func xautoclaim(tx *store.Tx, op claimOp) resp.Value {
 		case !exists:
 			c.dropPending(p)
 			deleted = append(deleted, idReply(p.ID))
-		case idleFor(p.DeliveryTime, tx.Now()) >= op.minIdle:
+		case isIdle(&p, op.minIdle, tx.Now()):
 			claimed = append(claimed, c.claim(&op, p, i))
 		}
 		next, ok := p.ID.Next()

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 func streamWriteSpecs() []*Spec {
@@ -15,14 +16,15 @@ func streamWriteSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "xadd", Arity: -5, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Tips: nondeterministic(),
-			Since: "5.0.0", Complexity: "O(log N), including any trimming",
+			Since: "5.0.0", Complexity: "O(log N), plus any trimming as in XTRIM",
 			Summary: "Appends an entry to a stream, creating the key if needed, and optionally trims the stream.",
-			Syntax:  "key [NOMKSTREAM] [" + trimSyntax + "] <* | id> field value [field value ...]",
+			Syntax:  "key [NOMKSTREAM] " + referenceSyntax + " [" + trimSyntax + "] <* | id> field value [field value ...]",
 			Do:      Writes(parseXAdd, xadd),
 		},
 		{
-			Name: "xtrim", Arity: -4, Keys: oneKey(KeyRW | KeyDelete), Tips: nondeterministic(), Since: "5.0.0", Complexity: "O(log N)",
-			Summary: "Removes the oldest entries from a stream.", Syntax: "key " + trimSyntax,
+			Name: "xtrim", Arity: -4, Keys: oneKey(KeyRW | KeyDelete), Tips: nondeterministic(), Since: "5.0.0",
+			Complexity: "O(log N), plus O(M) with DELREF or ACKED for M pending entries examined",
+			Summary:    "Removes the oldest entries from a stream.", Syntax: "key " + trimSyntax + " " + referenceSyntax,
 			Do: Writes(parseXTrim, xtrim),
 		},
 		{
@@ -93,6 +95,7 @@ type trimRule struct {
 	approximate bool
 	hasLimit    bool
 	limit       int64 // maximum number of entries to remove; 0 for no limit
+	policy      referencePolicy
 }
 
 // Redis stores a stream in nodes of up to nodeEntries entries and nodeBytes bytes, and approximate
@@ -107,6 +110,8 @@ const (
 // that it used, which is 0 if there is no such option.
 func (t *trimRule) parseOption(args [][]byte) (used int, err error) {
 	switch {
+	case t.policy.parse(args[0]):
+		return 1, nil
 	case len(args) < 2:
 		return 0, nil
 	case is(args[0], "limit"):
@@ -148,23 +153,30 @@ func (t *trimRule) finish(required bool) error {
 
 // trim removes entries according to t and returns how many it removed.
 func (s *streamEdit) trim(t *trimRule) int {
-	n := 0
+	n, end := 0, s.Len() // remove n of the first end entries
 	switch {
 	case t.byLen:
 		n = int(max(int64(s.Len())-t.maxLen, 0))
 	case t.byID:
 		n, _ = s.Search(t.minID)
+		end = n
 	}
 	if t.limit > 0 {
 		n = int(min(int64(n), t.limit))
 	}
-	if t.approximate && n > 0 && n < s.Len() {
+	if t.approximate && t.policy <= keepReferences && n > 0 && n < s.Len() {
 		n = s.roundToNodes(n)
 	}
-	if n > 0 {
-		s.tx.SpendChanges(1)
-		s.Delete(0, n)
+	if n == 0 {
+		return 0
 	}
+	refs := s.references(t.policy)
+	if t.policy == skipReferenced {
+		return refs.trimUnreferenced(n, end)
+	}
+	refs.dropFirst(n)
+	s.tx.SpendChanges(1)
+	s.Delete(0, n)
 	return n
 }
 
@@ -322,20 +334,28 @@ func xdel(tx *store.Tx, op idsOp) resp.Value {
 	if tx.SpendChanges(len(op.ids)); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
-	before, state := s.Len(), s.State()
+	before := s.Len()
 	for _, id := range op.ids {
-		if i, found := s.Search(id); found {
-			s.Delete(i, i+1)
-			if state.MaxDeletedID.Less(id) {
-				state.MaxDeletedID = id
-			}
-		}
+		s.deleteEntry(id)
 	}
 	if s.Len() < before {
-		s.SetState(state)
 		s.store("xdel")
 	}
 	return resp.Int(int64(before - s.Len()))
+}
+
+// deleteEntry removes the entry with the given ID and reports whether it existed.
+func (s *streamEdit) deleteEntry(id collection.StreamID) bool {
+	i, found := s.Search(id)
+	if !found {
+		return false
+	}
+	s.Delete(i, i+1)
+	if state := s.State(); state.MaxDeletedID.Less(id) {
+		state.MaxDeletedID = id
+		s.SetState(state)
+	}
+	return true
 }
 
 // xsetidOp holds the new state of a stream. A negative EntriesAdded and a zero MaxDeletedID leave
@@ -372,7 +392,10 @@ func xsetid(tx *store.Tx, op xsetidOp) resp.Value {
 	if state.EntriesAdded < 0 {
 		state.EntriesAdded = old.EntriesAdded
 	}
-	state.MaxDeletedID = cmp.Or(state.MaxDeletedID, old.MaxDeletedID)
+	// A primary cluster also replicates a zero; see streamsync.
+	if p := tx.Primacy(); !p.Replicating() || p.Peer.Kind != primacy.Holdfast {
+		state.MaxDeletedID = cmp.Or(state.MaxDeletedID, old.MaxDeletedID)
+	}
 	switch {
 	case state.LastID.Less(old.MaxDeletedID) && !tx.Primacy().Replicating(): // a Redis 7.0 source allows it
 		return resp.Err(resp.ErrBelowMaxDeleted)

@@ -20,8 +20,7 @@ import (
 // reasons explains why some Redis commands are not supported. The first field lists command names,
 // or group names prefixed with @.
 var reasons = []struct{ which, why string }{
-	{"xackdel xdelex", "Added in Redis 8.2. Use XACK and XDEL in a transaction instead."},
-	{"xcfgset xidmprecord xnack", "Added in Redis 8.6 and 8.8 for idempotent producers and negative acknowledgments, which are not supported."},
+	{"xcfgset xidmprecord", "Added in Redis 8.6 for idempotent producers, which are not supported. An import skips them."},
 	{"@cluster restore-asking trimslots", "There is only one shard, and its membership is managed by Raft."},
 	{"@json @search @time-series @bloom @cuckoo @count-min-sketch @top-k @t-digest", "Redis 8 provides these through modules, which are not supported."},
 	{"@array @vector-set", "These Redis 8 types are not needed for sessions."},
@@ -201,13 +200,17 @@ that it is missing. CONFIG SET cannot change ports or addresses. The only other 
 const streamDifferences = `
 ## Streams
 
-Streams behave as in Redis 7.2. [Consistency guarantees](../consistency.md#streams) describes what
-happens to consumer groups in a failover. Two results are implementation-specific:
+Streams behave as in Redis 7.2, plus XDELEX, XACKDEL, XNACK and the trimming options of Redis 8.8.
+XADD with IDMP and XREADGROUP with CLAIM are rejected; XAUTOCLAIM claims idle and released entries.
+[Consistency guarantees](../consistency.md#streams) describes what happens to consumer groups in a
+failover. These results are implementation-specific:
 
 - **Approximate trimming** (` + "`~`" + `) is deterministic. It never removes more than exact trimming would,
   or more than LIMIT, which defaults to 10,000. Unless it reaches LIMIT, it leaves fewer than 100
   excess entries, whose values total at most 4 KiB. The directives stream-node-max-entries and
   stream-node-max-bytes do not change these numbers.
+- **MAXLEN with ACKED** removes acknowledged entries until the stream is short enough. Redis may stop
+  earlier, at the end of one of its stream nodes, if that node holds unacknowledged entries.
 - **XINFO STREAM** derives radix-tree-keys and radix-tree-nodes from the number of entries.
 
 The following behavior differs from Redis:

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/dice"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 const testTime = 1_800_000_000_000
@@ -160,6 +161,9 @@ func streamContents(body collection.Body) []byte {
 func differs(t *testing.T, commands [][]string) string {
 	t.Helper()
 	a, b := newTestStore(t), newTestStore(t)
+	b.Update(testTime, 1, func(tx *store.Tx) {
+		tx.SetPrimacy(&primacy.State{Phase: primacy.Following, Peer: primacy.Peer{Kind: primacy.Holdfast}})
+	})
 	w := a.follow()
 	for _, line := range commands {
 		args := make([][]byte, len(line))
@@ -301,7 +305,11 @@ func TestSmallChangesAreShort(t *testing.T) {
 			a.line(t, strings.TrimSuffix(fmt.Sprintf(line, i), "%!(EXTRA int="+strconv.Itoa(i)+")"))
 		}
 	}
-	a.line(t, "SETRANGE str 1999 x")
+	for _, line := range []string{
+		"SETRANGE str 1999 x", "XADD acked 1 f v", "XADD acked 2 f v", "XADD acked 3 f v", "XGROUP CREATE acked g $", "XCLAIM acked g c 0 1 FORCE",
+	} {
+		a.line(t, line)
+	}
 	w := a.follow()
 	for _, c := range []struct{ line, want string }{
 		{"HSET h f7 w g 1", "HSET h f7 w g 1|HSET h g 1 f7 w"},
@@ -343,8 +351,10 @@ func TestSmallChangesAreShort(t *testing.T) {
 			"MULTI;XADD q 20001-1  ;XCLAIM q g c 0 20001-1 TIME 1800000000000 RETRYCOUNT 1 FORCE JUSTID;XDEL q 20001-1;" +
 				"XGROUP SETID q g 20001-1 ENTRIESREAD 5002;EXEC",
 		},
+		{"XNACK q g SILENT IDS 1 14001-1", "XNACK q g FAIL IDS 1 14001-1 RETRYCOUNT 0 FORCE"},
 		{"XGROUP DELCONSUMER q g c", "XGROUP DELCONSUMER q g c"},
 		{"XGROUP DESTROY q g", "XGROUP DESTROY q g"},
+		{"XTRIM acked MAXLEN 2 ACKED", "MULTI;XDEL acked 2-0;XSETID acked 3-0 ENTRIESADDED 3 MAXDELETEDID 0-0;EXEC"},
 		{"RENAME h h2", "RENAME h h2"},
 		{"MOVE h2 1", "MOVE h2 1"},
 		{"DEL z", "DEL z"},

@@ -137,11 +137,9 @@ func TestAOFCommandsAreReplayed(t *testing.T) {
 		"new stream commands": {
 			commands("XADD s 1-1 f v", "XADD s IDMP p m 2-1 f v", "XADD s IDMP p m * f v", "XADD s IDMPAUTO p ACKED 3-1 f v",
 				"XADD s NOMKSTREAM KEEPREF MAXLEN = 3 LIMIT 1 4-1 LIMIT v", "XDELEX s KEEPREF IDS 1 3-1", "XCFGSET s IDMP-MAXSIZE 5",
-				"XTRIM a MAXLEN 1 DELREF", "XDELEX b IDS 1 1-1 ACKED", "XNACK c g FAIL IDS 1 1-1"),
-			[]string{
-				"0 s [2-1 4-1]", `value written by unsupported command "XDELEX"`, `value written by unsupported command "XNACK"`,
-				`value written by unsupported command "XTRIM...DELREF"`,
-			},
+				"XGROUP CREATE s g 0", "XNACK s g FAIL IDS 2 2-1 4-1 FORCE", "XACKDEL s g ACKED IDS 1 2-1", "XADD s 5-1 f v",
+				"XADD s DELREF MAXLEN = 2 LIMIT 9 6-1 f v", "XTRIM s MAXLEN = 0 ACKED", "XGROUP DESTROY s g"),
+			[]string{"0 s [5-1 6-1]"},
 		},
 		"impossible": {commands("RPUSH l a", "INCR l"), []string{"0 l 0 [a]", `command "INCR" that cannot be replayed`}},
 		"new commands": {

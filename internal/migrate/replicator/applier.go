@@ -210,7 +210,7 @@ func (r *Replicator) newScratch(names map[dbKey]bool) *store.Store {
 		tx.ChangeSystem(func(own *store.System) {
 			own.Settings, own.Level, own.HashSeed = sys.Settings, sys.Level, sys.HashSeed
 		})
-		tx.SetPrimacy(&primacy.State{Phase: primacy.Syncing})
+		tx.SetPrimacy(&primacy.State{Phase: primacy.Syncing, Peer: sys.Primacy.Peer})
 		tx.SetImport(&store.Import{})
 		for name := range names {
 			if k, size := peek(r.cfg.Store, name); size > 0 {

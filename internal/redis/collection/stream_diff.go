@@ -84,8 +84,18 @@ func (d *StreamDiff) addRecord(after *Stream, key, value []byte, existed, exists
 		id, _ := decodeID(rest[1:])
 		if p := pendingOf(id, value); exists {
 			d.Pending = append(d.Pending, InGroup[PendingEntry]{group, p})
-		} else if _, found := after.Consumer(group, p.Consumer); found {
+		} else if after.hasOwnerOf(group, p) {
 			d.Acknowledged = append(d.Acknowledged, InGroup[StreamID]{group, id})
 		}
 	}
+}
+
+// hasOwnerOf reports whether the consumer of p exists, or its group if p is released.
+func (s *Stream) hasOwnerOf(group []byte, p PendingEntry) (found bool) {
+	if p.IsReleased() {
+		_, found = s.Group(group)
+	} else {
+		_, found = s.Consumer(group, p.Consumer)
+	}
+	return found
 }

@@ -29,8 +29,22 @@ type Consumer struct {
 type PendingEntry struct {
 	ID            StreamID
 	Consumer      []byte
-	DeliveryTime  int64 // of the last delivery, in Unix milliseconds
+	DeliveryTime  int64 // of the last delivery, in Unix milliseconds, or Released
 	DeliveryCount int64
+}
+
+// Released is the DeliveryTime of a pending entry that has no consumer, and waits to be claimed.
+const Released = -1
+
+// IsReleased reports whether the entry has no consumer. Its Consumer must then be empty.
+func (p PendingEntry) IsReleased() bool { return p.DeliveryTime == Released }
+
+// indexKey returns the key under which the entry is indexed by consumer.
+func (p PendingEntry) indexKey(b *keyBuffer, group []byte) []byte {
+	if p.IsReleased() {
+		return p.ID.encode(b.scope(tagReleased, group))
+	}
+	return p.ID.encode(b.scope(tagOwned, group, p.Consumer))
 }
 
 // The methods that modify groups, consumers and pending entries accept names that alias the stream.
@@ -85,6 +99,7 @@ func (s *Stream) DeleteGroup(name []byte) bool {
 	}
 	s.t.deleteScope(b.scope(tagConsumer, name))
 	s.t.deleteScope(b.scope(tagPending, name))
+	s.t.deleteScope(b.scope(tagReleased, name))
 	// The index has a scope for each consumer. They all sort before the next group's name.
 	prefix := b.scope(tagOwned, name)
 	from := s.t.position(prefix)
@@ -209,17 +224,25 @@ func (s *Stream) OwnedFrom(group, consumer []byte, from StreamID) iter.Seq[Strea
 	}
 }
 
-// SetPending adds or updates a pending entry and reports whether it is new. The group and the
-// consumer must exist.
+// ReleasedCount returns the number of a group's pending entries that have no consumer.
+func (s *Stream) ReleasedCount(group []byte) int {
+	return s.t.scopeLen(new(keyBuffer).scope(tagReleased, group))
+}
+
+// HasReleased reports whether any group has a pending entry without a consumer.
+func (s *Stream) HasReleased() bool { return s.t.position([]byte{tagReleased}) < s.t.root.n }
+
+// SetPending adds or updates a pending entry and reports whether it is new. The group must exist,
+// and so must the consumer unless the entry is released.
 func (s *Stream) SetPending(group []byte, p PendingEntry) (added bool) {
 	var b, owner, former, v keyBuffer
 	key := p.ID.encode(b.scope(tagPending, group))
 	value := append(appendInt(appendInt(v[:0], p.DeliveryTime), p.DeliveryCount), p.Consumer...)
-	owned := p.ID.encode(owner.scope(tagOwned, group, p.Consumer))
+	owned := p.indexKey(&owner, group)
 	position, old, found := s.t.find(key)
 	var formerly []byte
 	if found {
-		formerly = p.ID.encode(former.scope(tagOwned, group, pendingOf(p.ID, old).Consumer))
+		formerly = pendingOf(p.ID, old).indexKey(&former, group)
 	}
 	s.t.putAt(position, found, key, value)
 	if string(owned) != string(formerly) {
@@ -236,7 +259,7 @@ func (s *Stream) DeletePending(group []byte, id StreamID) bool {
 	var b, owner keyBuffer
 	position, value, found := s.t.find(id.encode(b.scope(tagPending, group)))
 	if found {
-		owned := id.encode(owner.scope(tagOwned, group, pendingOf(id, value).Consumer))
+		owned := pendingOf(id, value).indexKey(&owner, group)
 		s.t.splice(position, position+1, nil)
 		s.t.delete(owned)
 	}

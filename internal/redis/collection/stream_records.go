@@ -19,6 +19,7 @@ import (
 //	tagConsumer group 0 consumer          seen time, active time
 //	tagPending group 0 ID                 time, count, consumer       a pending entry
 //	tagOwned group consumer 0 ID                                      index of pending entries
+//	tagReleased group 0 ID                                            index of released ones
 //
 // Names that precede the 0 have a length prefix. The part of a key up to and including the 0 is
 // called its scope. The entries come first, so an entry's index is its position in the tree.
@@ -29,6 +30,7 @@ const (
 	tagConsumer
 	tagPending
 	tagOwned
+	tagReleased
 )
 
 // keyBuffer is stack space that is large enough for most keys.

@@ -218,10 +218,10 @@ func TestReadsFilesFromRealServers(t *testing.T) {
 	}
 }
 
-// Of the additions in Redis 8.6 and 8.8, idempotent producers are dropped, whereas arrays and
-// released entries are unsupported.
+// Of the additions in Redis 8.6 and 8.8, idempotent producers are dropped, released entries are
+// read, and arrays are unsupported.
 func TestNewTypesAreReadOrSkipped(t *testing.T) {
-	for name, want := range map[string][]string{"redis-8.6-stream": {""}, "redis-8.8-new": {"array", "array", "stream with entries released by XNACK"}} {
+	for name, want := range map[string][]string{"redis-8.6-stream": {""}, "redis-8.8-new": {"", "array", "array"}} {
 		var lost []string
 		for _, r := range fixture(t, name) {
 			if r.Payload != nil {

@@ -20,6 +20,7 @@ import (
 //
 // The fields are either the values for the header's names, or a count followed by names and values.
 // A group lists its pending entries, and each of its consumers then lists the IDs that it owns.
+// The IDs that have no consumer come last.
 
 // Flags of an entry in a node.
 const (
@@ -34,9 +35,6 @@ const rawIDSize = 16
 type UnsupportedError string
 
 func (e UnsupportedError) Error() string { return string(e) }
-
-// errReleased rejects pending entries that have no consumer. Dropping them would lose deliveries.
-const errReleased = UnsupportedError("stream with entries released by XNACK")
 
 var errLongName = UnsupportedError(fmt.Sprintf("stream with a group or consumer name longer than %d bytes", collection.MaxStreamName))
 
@@ -262,8 +260,8 @@ func (l *streamLoader) readGroup(name []byte) {
 	l.to.SetGroup(g)
 	pending := l.readPending()
 	l.eachName(func(name []byte) { l.readConsumer(name, pending) })
-	if l.code >= codeStream5 && l.in.length() > 0 {
-		l.fail(errReleased)
+	if l.context.consumer = nil; l.code >= codeStream5 {
+		l.readOwned(pending, recordWork+byteWork*int64(len(name)))
 	}
 	l.require(!slices.ContainsFunc(pending, func(d delivery) bool { return !d.owned }))
 }
@@ -303,6 +301,12 @@ func (l *streamLoader) readConsumer(name []byte, pending []delivery) {
 	}
 	l.context.consumer = &c
 	l.to.SetConsumer(l.context.group.Name, c)
+	l.readOwned(pending, work)
+}
+
+// readOwned reads the IDs of the current consumer's pending entries, or without a consumer those of
+// the released entries. work is the cost of a record.
+func (l *streamLoader) readOwned(pending []delivery, work int64) {
 	for range l.count() {
 		id := l.in.rawID()
 		i, found := slices.BinarySearchFunc(pending, id, func(d delivery, id collection.StreamID) int { return d.id.Compare(id) })
@@ -311,7 +315,11 @@ func (l *streamLoader) readConsumer(name []byte, pending []delivery) {
 		}
 		d := &pending[i]
 		d.owned = true
-		l.to.SetPending(l.context.group.Name, collection.PendingEntry{ID: id, Consumer: name, DeliveryTime: d.time, DeliveryCount: d.count})
+		p := collection.PendingEntry{ID: id, DeliveryTime: collection.Released, DeliveryCount: d.count}
+		if c := l.context.consumer; c != nil {
+			p.Consumer, p.DeliveryTime = c.Name, d.time
+		}
+		l.to.SetPending(l.context.group.Name, p)
 	}
 }
 

@@ -9,23 +9,33 @@ import (
 )
 
 // StreamPayload returns the payload for a stream. sizeHint is its approximate size in bytes. The
-// payload omits the active times of consumers, so that Redis 7.0 can read it.
+// payload omits the active times of consumers, so that Redis 7.0 can read it, unless the stream
+// has released entries, which require Redis 8.8.
 func StreamPayload(s *collection.Stream, sizeHint int) []byte {
 	return streamPayload(s, codeStream2, librariesVersion, sizeHint)
 }
 
 func streamPayload(s *collection.Stream, code byte, version uint16, sizeHint int) []byte {
-	w := streamWriter{Writer: &Writer{b: append(make([]byte, 0, sizeHint), code), version: version}, code: code, flush: func() {}}
+	w := streamWriter{Writer: &Writer{b: make([]byte, 0, sizeHint), version: version}, code: codeFor(s, code), flush: func() {}}
+	w.b = append(w.b, w.code)
 	w.write(s)
 	return w.Payload()
+}
+
+// codeFor returns the preferred type code if it can represent s, or else one that can.
+func codeFor(s *collection.Stream, preferred byte) byte {
+	if s.HasReleased() {
+		return codeStream5
+	}
+	return preferred
 }
 
 // Stream writes a key that holds a stream. expireTime is 0 if the key has no TTL. Reading it
 // requires Redis 7.0 or later, which accepts the type code in a file of any version.
 func (f *File) Stream(key []byte, expireTime int64, s *collection.Stream) {
-	w := streamWriter{Writer: &f.w, code: codeStream2, flush: func() { f.flush(flushSize) }}
+	w := streamWriter{Writer: &f.w, code: codeFor(s, codeStream2), flush: func() { f.flush(flushSize) }}
 	if f.w.version >= activeTimeVersion {
-		w.code = codeStream3
+		w.code = max(w.code, codeStream3)
 	}
 	f.writeExpireTime(expireTime)
 	f.w.b = append(f.w.b, w.code)
@@ -87,6 +97,12 @@ func (w *streamWriter) write(s *collection.Stream) {
 	for g := range s.Groups() {
 		w.writeGroup(s, g)
 	}
+	if w.code >= codeStream4 {
+		// Redis's default retention time and size for idempotent producers, of which there are none.
+		for _, n := range []uint64{100, 100, 0, 0, 0} {
+			w.length(n)
+		}
+	}
 }
 
 func (w *streamWriter) writeNode(entries []collection.StreamEntry) {
@@ -140,7 +156,7 @@ func (w *streamWriter) writeGroup(s *collection.Stream, g collection.Group) {
 	w.length(uint64(s.PendingCount(g.Name)))
 	for p := range s.PendingFrom(g.Name, collection.StreamID{}) {
 		w.rawID(p.ID)
-		w.time(p.DeliveryTime)
+		w.time(max(p.DeliveryTime, 0))
 		w.length(uint64(p.DeliveryCount))
 		w.flush()
 	}
@@ -157,7 +173,20 @@ func (w *streamWriter) writeGroup(s *collection.Stream, g collection.Group) {
 		}
 		w.flush()
 	}
+	if w.code >= codeStream5 {
+		w.writeReleased(s, g.Name)
+	}
 	w.flush()
+}
+
+func (w *streamWriter) writeReleased(s *collection.Stream, group []byte) {
+	w.length(uint64(s.ReleasedCount(group)))
+	for p := range s.PendingFrom(group, collection.StreamID{}) {
+		if p.IsReleased() {
+			w.rawID(p.ID)
+			w.flush()
+		}
+	}
 }
 
 func (w *Writer) id(id collection.StreamID) {

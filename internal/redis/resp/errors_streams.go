@@ -32,6 +32,14 @@ const (
 	ErrNoStream         = Error("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.")
 	ErrBusyGroup        = Error("BUSYGROUP Consumer Group name already exists")
 	ErrClaimCount       = Error("ERR COUNT must be > 0")
+
+	ErrIDCount             = Error("ERR Number of IDs must be a positive integer")
+	ErrIDCountMismatch     = Error("ERR The `numids` parameter must match the number of arguments")
+	ErrNackMode            = Error("ERR mode must be SILENT, FAIL, or FATAL")
+	ErrNackIDCount         = Error("ERR numids must be a positive integer")
+	ErrNackIDCountMismatch = Error("ERR number of IDs doesn't match numids")
+	ErrRetryCount          = Error("ERR Invalid RETRYCOUNT value, must be >= 0")
+	ErrNoIDs               = Error("ERR syntax error, expected IDS keyword")
 )
 
 // GroupOption returns the error for an option of XREADGROUP that was passed to XREAD.
@@ -50,10 +58,9 @@ func InvalidArgument(argument, name string) Error {
 	return Error("ERR Invalid " + argument + " argument for " + strings.ToUpper(name))
 }
 
-// UnknownClaimOption returns the error for an argument of XCLAIM that is neither an ID nor an
-// option.
-func UnknownClaimOption(arg []byte) Error {
-	return Error("ERR Unrecognized XCLAIM option " + quoted(RedactOption(arg)))
+// UnknownStreamOption returns the error for an unknown option of XCLAIM or XNACK.
+func UnknownStreamOption(name string, arg []byte) Error {
+	return Error("ERR Unrecognized " + name + " option " + quoted(RedactOption(arg)))
 }
 
 // NoKeyOrGroup returns the error for a consumer group that does not exist, where the key may not

@@ -1,5 +1,6 @@
 // Package streamsync expresses streams, and the differences between their versions, as commands
-// that Redis 7.0 accepts. The commands do not reproduce the seen and active times of consumers.
+// that Redis 7.0 accepts, except that entries released by XNACK require Redis 8.8. The commands do
+// not reproduce the seen and active times of consumers.
 package streamsync
 
 import (
@@ -93,10 +94,12 @@ func (u *update) plan() (ok bool) {
 	for _, id := range u.diff.Deleted {
 		u.state.MaxDeletedID = later(u.state.MaxDeletedID, id)
 	}
-	// XSETID cannot move the last ID below a deleted ID, or reset the greatest deleted ID.
+	// XSETID cannot move the last ID below a deleted ID. In Redis, it cannot reset the greatest
+	// deleted ID either. That is tolerated if only the XDEL commands of this update have set the ID,
+	// because otherwise each trim with ACKED that skips an entry would send the whole stream.
 	want := u.after.State()
 	return u.state == want || !want.LastID.Less(later(u.state.MaxDeletedID, want.MaxDeletedID)) &&
-		(u.state.MaxDeletedID.IsZero() || !want.MaxDeletedID.IsZero())
+		(u.before.State().MaxDeletedID.IsZero() || !want.MaxDeletedID.IsZero())
 }
 
 // planTransient sets u.transient. It returns false if a pending entry cannot be claimed, because
@@ -172,12 +175,16 @@ func (u *update) claim() {
 		p, n := rest[0].Item, leading(rest, func(a, b collection.PendingEntry) bool {
 			return bytes.Equal(a.Consumer, b.Consumer) && a.DeliveryTime == b.DeliveryTime && a.DeliveryCount == b.DeliveryCount
 		})
-		args := [][]byte{u.key, rest[0].Group, p.Consumer, number(0)}
-		for _, p := range rest[:n] {
-			args = append(args, p.Item.ID.Append(nil))
+		ids, count := make([][]byte, n), [][]byte{[]byte("RETRYCOUNT"), number(p.DeliveryCount), []byte("FORCE")}
+		for i := range ids {
+			ids[i] = rest[i].Item.ID.Append(nil)
 		}
-		u.command("XCLAIM", append(args, []byte("TIME"), number(p.DeliveryTime), []byte("RETRYCOUNT"), number(p.DeliveryCount),
-			[]byte("FORCE"), []byte("JUSTID"))...)
+		if p.IsReleased() {
+			u.command("XNACK", slices.Concat([][]byte{u.key, rest[0].Group, []byte("FAIL"), []byte("IDS"), number(int64(n))}, ids, count)...)
+		} else {
+			u.command("XCLAIM", slices.Concat([][]byte{u.key, rest[0].Group, p.Consumer, number(0)}, ids,
+				[][]byte{[]byte("TIME"), number(p.DeliveryTime)}, count, [][]byte{[]byte("JUSTID")})...)
+		}
 		rest = rest[n:]
 	}
 }

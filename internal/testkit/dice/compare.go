@@ -113,5 +113,6 @@ func isEarlyReply(reply string) bool {
 	reply, _, _ = strings.Cut(reply, " script: ") // strip the location that script errors append
 	return strings.HasPrefix(reply, "-WRONGTYPE ") || strings.HasPrefix(reply, "-ERR The specified keys must ") ||
 		strings.HasPrefix(reply, "-BUSYKEY ") || strings.HasPrefix(reply, "-NOGROUP ") || strings.HasPrefix(reply, "-ERR The XGROUP ") ||
+		strings.ReplaceAll(reply, " :-1", "") == "[:-1]" ||
 		slices.Contains([]string{"null", "[]", ":0", ":-1", "-ERR no such key", "-ERR could not decode requested zset member", `"0" []`}, reply)
 }

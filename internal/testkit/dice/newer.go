@@ -16,6 +16,7 @@ var newerGroups = []struct {
 }{
 	{"8.4 valkey-9.1", compareAndSetGenerators},
 	{"8.4", redisCompareGenerators},
+	{"8.8", referenceGenerators},
 	{"valkey-9.1", valkeyCompareGenerators},
 }
 

@@ -73,6 +73,58 @@ var streamGenerators = []generator{
 	xinfo, xinfo,
 }
 
+// referenceGenerators covers the commands and options of Redis 8 that take consumer groups into
+// account, along with enough others to fill and inspect the streams.
+var referenceGenerators = []generator{
+	xadd, xadd, xadd, xadd, xadd, xadd,
+	func(d Dice) []string {
+		return []string{"XGROUP", "CREATE", d.stream(), d.group(), d.pick("0", "$"), "MKSTREAM"}
+	},
+	func(d Dice) []string {
+		return []string{"XREADGROUP", "GROUP", d.group(), d.consumer(), "COUNT", d.pick("2", "9"), "STREAMS", d.stream(), ">"}
+	},
+	func(d Dice) []string { return []string{"XGROUP", "SETID", d.stream(), d.group(), "$"} },
+	func(d Dice) []string { return with([]string{"XACK", d.stream(), d.group()}, d.times(6, d.streamID)...) },
+	func(d Dice) []string {
+		return with(with([]string{"XDELEX", d.stream()}, d.references()...), d.idList()...)
+	},
+	func(d Dice) []string {
+		return with(with([]string{"XACKDEL", d.stream(), d.group()}, d.idList()...), d.references()...)
+	},
+	func(d Dice) []string {
+		command := with([]string{"XNACK", d.stream(), d.group(), d.pick("SILENT", "silent", "FAIL", "FATAL")}, d.idList()...)
+		return with(command, strings.Fields(d.pick("", "", "FORCE", "FORCE", "force RETRYCOUNT "+d.counter(), "FOO"))...)
+	},
+	func(d Dice) []string {
+		return with(with([]string{"XTRIM", d.stream()}, d.trimOptions()...), d.references()...)
+	},
+	func(d Dice) []string {
+		return with(with([]string{"XADD", d.stream()}, d.references()...), "MAXLEN", d.pick("5", "12"), "3-*", "f", "v")
+	},
+	func(d Dice) []string {
+		return []string{"XAUTOCLAIM", d.stream(), d.group(), d.consumer(), d.idleTime(), "-", "COUNT", "2", "JUSTID"}
+	},
+	func(d Dice) []string { return []string{"XPENDING", d.stream(), d.group()} },
+	func(d Dice) []string {
+		return []string{"XPENDING", d.stream(), d.group(), "IDLE", d.idleTime(), "-", "+", "99"}
+	},
+	func(d Dice) []string { return []string{"XRANGE", d.stream(), "-", "+"} },
+}
+
+func (d Dice) references() []string {
+	return strings.Fields(d.randomCase(d.pick("", "KEEPREF", "DELREF", "DELREF", "ACKED", "ACKED", "ACKED", "ACKED", "ACKED DELREF")))
+}
+
+// idList returns an IDS option, whose count is occasionally wrong.
+func (d Dice) idList() []string {
+	ids := d.times(4, d.streamID)
+	count := strconv.Itoa(len(ids))
+	if d.IntN(20) == 0 {
+		count = d.counter()
+	}
+	return with([]string{"IDS", count}, ids...)
+}
+
 func xinfo(d Dice) []string {
 	command := []string{"XINFO", "STREAM", d.stream()}
 	if !d.oracle.Has("7.2") { // Redis 7.0 lacks active times and miscounts the lag after trimming
@@ -91,6 +143,16 @@ func xinfo(d Dice) []string {
 // streams and more consumer groups.
 func (d Dice) StreamCommands(n int) [][]string {
 	d.groups = [][]generator{streamGenerators}
+	if d.oracle.Has("8.8") {
+		d.groups = append(d.groups, referenceGenerators)
+	}
+	return d.Commands(n)
+}
+
+// ReferenceCommands is like StreamCommands, but for comparing the commands of Redis 8 with that
+// version, which has changed the replies of some older ones.
+func (d Dice) ReferenceCommands(n int) [][]string {
+	d.groups = [][]generator{referenceGenerators}
 	return d.Commands(n)
 }
 

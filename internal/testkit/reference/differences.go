@@ -4,6 +4,7 @@ const (
 	scriptable = "scripts may call it, as in Redis 7.2"
 	renamed    = "the argument names follow Redis 7.2"
 	ungrouped  = "related arguments are not grouped in a block"
+	references = "Redis 8.2 added KEEPREF, DELREF and ACKED"
 )
 
 // Data lists the ways in which the data port differs from redis-server 7.0.15. The list is
@@ -38,7 +39,8 @@ var Data = Differences{
 	"xinfo|stream":          {"arguments": "COUNT is documented as an option of FULL, as in Redis 7.2"},
 	"xread":                 {"arguments": ungrouped},
 	"xreadgroup":            {"arguments": ungrouped, "key specifications": "the keys are flagged RW, because the command modifies their consumer groups"},
-	"xtrim":                 {"arguments": ungrouped},
+	"xadd":                  {"arguments": references},
+	"xtrim":                 {"arguments": references},
 
 	"bitfield":                {"arguments": "the value is documented as a string, as in other commands"},
 	"bitfield_ro":             {"arguments": "Redis also marks the GET token as repeatable"},
