@@ -166,12 +166,12 @@ func (b *builder) ordinary(a *command.Argument) string {
 	return "1"
 }
 
-// call returns the tokens as strings, with numkeys and numfields set to the actual counts.
+// call returns the tokens as strings, with numkeys, numfields and numids set to the actual counts.
 func (b *builder) call() []string {
 	call := make([]string, len(b.tokens))
 	for i, w := range b.tokens {
 		call[i] = w.text
-		if w.arg == nil || w.arg.Name != "numkeys" && w.arg.Name != "numfields" {
+		if w.arg == nil || !slices.Contains([]string{"numkeys", "numfields", "numids"}, w.arg.Name) {
 			continue
 		}
 		n := 0
