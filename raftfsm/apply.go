@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 // applier applies the units of an entry to the store. It is owned by the FSM goroutine.
@@ -306,17 +307,36 @@ func (a *applier) maintainSessions(tx *store.Tx) {
 }
 
 // establish releases the previous master's waiters and initializes a new cluster's system state.
+// It also changes the primacy state where necessary, so that no client is served before that.
 func (a *applier) establish(tx *store.Tx, e establishment) {
 	tx.Begin(0)
 	a.endWaits(tx, store.WaitID{})
+	if e.restarted {
+		stepPrimacy(tx, primacy.Restarted{})
+	}
 	if tx.System().ClusterID != "" {
 		return
+	}
+	if e.standby {
+		stepPrimacy(tx, primacy.Created{})
 	}
 	tx.ChangeSystem(func(s *store.System) {
 		s.ClusterID = e.clusterID
 		s.HashSeed = e.hashSeed
 		s.Settings = e.settings
 	})
+}
+
+// stepPrimacy applies an event that is never rejected and has no actions.
+func stepPrimacy(tx *store.Tx, e primacy.Event) {
+	var prev primacy.State
+	if s := tx.Primacy(); s != nil {
+		prev = *s
+	}
+	if next, _, _ := primacy.Step(prev, e); next != prev {
+		next.Version++
+		tx.SetPrimacy(&next)
+	}
 }
 
 func (a *applier) settings(tx *store.Tx, next store.Settings) {

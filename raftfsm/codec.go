@@ -16,6 +16,13 @@ func appendInt[T ~int | ~int64](dst []byte, n T) []byte {
 
 type decoder struct{ codec.Reader }
 
+func appendBool(dst []byte, set bool) []byte {
+	if set {
+		return append(dst, 1)
+	}
+	return append(dst, 0)
+}
+
 func decode(b []byte) decoder { return decoder{codec.Reader{Rest: b}} }
 
 // upTo reads a number that must not exceed limit.

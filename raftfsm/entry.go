@@ -68,10 +68,12 @@ type entryHeader struct {
 	noMemory, noDisk bool     // see ProposerConfig.Short
 }
 
-// establishment is the payload of an establishing entry. Fields other than node are used only in
-// the cluster's first establishing entry.
+// establishment is the payload of an establishing entry. Fields other than node and restarted are
+// used only in the cluster's first establishing entry.
 type establishment struct {
 	node      string
+	restarted bool // see ProposerConfig.Restarted
+	standby   bool // see ProposerConfig.Standby
 	clusterID string
 	hashSeed  [2]uint64
 	settings  store.Settings
@@ -313,6 +315,7 @@ func appendEstablish(dst []byte, e establishment) []byte {
 	dst = codec.AppendBytes(dst, e.clusterID)
 	dst = binary.LittleEndian.AppendUint64(dst, e.hashSeed[0])
 	dst = binary.LittleEndian.AppendUint64(dst, e.hashSeed[1])
+	dst = appendBool(appendBool(dst, e.restarted), e.standby)
 	return appendSettings(dst, e.settings)
 }
 
@@ -466,6 +469,7 @@ func (x *entryDecoder) unit(d *decoder) (u unit, err error) {
 	case unitEstablish:
 		u.establish = establishment{node: d.Text(), clusterID: d.Text()}
 		u.establish.hashSeed = [2]uint64{d.Fixed64(), d.Fixed64()}
+		u.establish.restarted, u.establish.standby = d.upTo(1) == 1, d.upTo(1) == 1
 		u.establish.settings = d.settings()
 	case unitMember:
 		u.member = d.member()

@@ -52,6 +52,7 @@ func sampleEntry() []byte {
 	data = appendTick(data, []store.ExpiredKey{{DB: 1, Key: "k", ExpireTime: 5}, {Key: "", ExpireTime: 1 << 40}})
 	data = appendEstablish(data, establishment{
 		node: "n1", clusterID: "c", hashSeed: [2]uint64{1, 2}, settings: store.Settings{Databases: 16, MaxEntryBytes: 1},
+		restarted: true,
 	})
 	data = appendMember(append(data, byte(unitMember)), store.Member{ID: "n1", DataPort: 6379, SentinelPort: -1, Level: 1})
 	data = appendSettings(append(data, byte(unitSettings)), store.Settings{

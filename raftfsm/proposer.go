@@ -63,6 +63,11 @@ type ProposerConfig struct {
 	ClusterID func() string
 	HashSeed  [2]uint64
 	Settings  store.Settings
+	// Standby makes a new cluster start fenced; see primacy.Created.
+	Standby bool
+	// Restarted, if set, reports whether the establishing entry ends an outage of the whole cluster;
+	// see primacy.Restarted. It must not block.
+	Restarted func() bool
 	// Health, if set, returns this node's view of the health of all nodes, for the establishing
 	// entry. It must not block.
 	Health func() map[string]store.Health
@@ -363,6 +368,7 @@ func (p *Proposer) encodeOps(ops []*op) (data []byte, units int) {
 		case unitEstablish:
 			data = appendEstablish(data, establishment{
 				node: p.cfg.NodeID, clusterID: p.cfg.ClusterID(), hashSeed: p.cfg.HashSeed, settings: p.cfg.Settings,
+				standby: p.cfg.Standby, restarted: p.cfg.Restarted != nil && p.cfg.Restarted(),
 			})
 			if p.cfg.Health != nil {
 				data = appendHealth(append(data, byte(unitHealth)), p.cfg.Health())

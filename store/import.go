@@ -99,7 +99,7 @@ func (r *Reader) Primacy() *primacy.State { return r.store.sys.Primacy }
 
 // SetPrimacy replaces the primacy record. The caller must not modify next afterward.
 func (tx *Tx) SetPrimacy(next *primacy.State) {
-	if !tx.store.sys.Primacy.Writable() && next.Writable() {
+	if !tx.store.sys.Primacy.IsPrimary() && next.IsPrimary() {
 		tx.sessions.promoted()
 	}
 	tx.undo.saveSystem(tx.store.sys)

@@ -66,7 +66,7 @@ func indexed(t *session.Table, e entry) bool {
 	return t.State != session.Indexing || e.position() < t.Cursor
 }
 
-func (x *sessionRules) enforcing() bool { return x.tx.store.sys.Primacy.Writable() }
+func (x *sessionRules) enforcing() bool { return x.tx.store.sys.Primacy.IsPrimary() }
 
 // save must be called before any table is changed.
 func (x *sessionRules) save() {

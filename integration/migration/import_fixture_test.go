@@ -127,12 +127,14 @@ func (h *importTarget) killNodes() {
 }
 
 // master waits for a master that has applied the log, whether or not the cluster accepts writes.
+// After a restart, it also waits until a primary has polled Redis.
 func (h *importTarget) master() (master *testkit.Node) {
 	h.t.Helper()
 	testkit.Eventually(h.t, harness.Timeout, "the cluster has a master", func() error {
 		for _, master = range h.Nodes {
 			r, _ := queryData(master.Addr(), "INFO")
-			if info := testkit.ParseInfo(string(r.Text)); info["loading"] == "0" && (info["role"] == "master" || info["holdfast_leader"] == "1") {
+			info := testkit.ParseInfo(string(r.Text))
+			if info["loading"] == "0" && info["holdfast_phase"] != "resuming" && (info["role"] == "master" || info["holdfast_leader"] == "1") {
 				return nil
 			}
 		}
@@ -239,7 +241,8 @@ func (h *importTarget) awaitPolls() {
 // initial master. A lone server has no Sentinel.
 type redisSource struct {
 	*deployment.System
-	t testing.TB
+	t       testing.TB
+	configs []string // the original config file of each server
 }
 
 // Indexes of a source machine's processes.
@@ -259,7 +262,7 @@ const (
 // first server is reached through it. Directives are added to each server's configuration.
 func startRedisSource(t testing.TB, size int, gate *commandGate, directives ...string) *redisSource {
 	t.Helper()
-	s := &redisSource{&deployment.System{Name: "Redis", IsRedis: true}, t}
+	s := &redisSource{System: &deployment.System{Name: "Redis", IsRedis: true}, t: t}
 	first := testkit.Ports(t)
 	for i := range size {
 		m := &deployment.Machine{Data: testkit.Loopback(first + i), Sentinel: testkit.Loopback(first + size + i), Credentials: deployment.DefaultCredentials}
@@ -274,6 +277,7 @@ func startRedisSource(t testing.TB, size int, gate *commandGate, directives ...s
 		if i > 0 {
 			config += "replicaof " + strings.Replace(s.addr(), ":", " ", 1) + "\n"
 		}
+		s.configs = append(s.configs, config)
 		m.Processes = []*testkit.Process{deployment.NewRedisProcess(t, "redis-server", i, config)}
 		m.Start()
 		s.awaitServer(i)
@@ -314,6 +318,13 @@ func (s *redisSource) awaitServer(i int) {
 // startSentinels starts the Sentinels with their original configuration.
 func (s *redisSource) startSentinels() {
 	s.t.Helper()
+	s.launchSentinels()
+	s.WaitHealthy(s.t)
+}
+
+// launchSentinels is like startSentinels, but does not wait.
+func (s *redisSource) launchSentinels() {
+	s.t.Helper()
 	const form = "port %[1]s\nbind 127.0.0.1\ndir %%s\nrequirepass %[2]s\nsentinel sentinel-pass %[2]s\nsentinel monitor %[3]s %[4]s 2\n" +
 		"sentinel auth-pass %[3]s %[5]s\nsentinel failover-timeout %[3]s 3000\n"
 	for i, m := range s.Machines {
@@ -322,7 +333,6 @@ func (s *redisSource) startSentinels() {
 		m.Processes = append(m.Processes[:sentinelProcess], deployment.NewRedisProcess(s.t, "redis-sentinel", i, config))
 		m.Processes[sentinelProcess].Start()
 	}
-	s.WaitHealthy(s.t)
 }
 
 // Values for setDownAfter.

@@ -1,6 +1,7 @@
 package migration_test
 
 import (
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/security/pki"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // P1, P8: a rollback under load leaves a working Sentinel deployment. All servers have the data and
@@ -98,15 +100,26 @@ func TestRestartAfterReturnToRedisIsHarmless(t *testing.T) {
 	})
 }
 
-// returnAfterLoss stops the cluster and the Sentinels, and lifts the fences as
-// docs/guides/migrate.md describes. Redis has never replicated from the cluster, so it still has
-// the cluster's epoch.
+// returnAfterLoss stops the cluster and the Sentinels, and follows the guide. Redis has never
+// replicated from the cluster, so it still has the cluster's epoch.
 func returnAfterLoss(redis *redisSource, h *importTarget) {
 	h.killNodes()
 	redis.killSentinels()
 	for _, m := range redis.Machines {
-		mustQueryData(redis.t, m.Data, "CONFIG", "SET", "min-replicas-to-write", "0")
-		mustQueryData(redis.t, m.Data, "CONFIG", "REWRITE")
+		runGuideStep(redis.t, "**Lift the fence", m.Data)
+	}
+	runGuideStep(redis.t, "**Record a new epoch", redis.addr())
+}
+
+// runGuideStep runs the redis-cli commands of a step in the migration guide against a server.
+func runGuideStep(t testing.TB, step, addr string) {
+	t.Helper()
+	text := harness.Between(t, harness.ReadRepoFile(t, "docs/guides/migrate.md"), step, "   ```\n")
+	_, script, _ := strings.Cut(text, "```sh\n")
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", strings.ReplaceAll(script, "10.0.0.1", strings.Replace(addr, ":", " -p ", 1)))
+	cmd.Env = append(cmd.Environ(), "REDISCLI_AUTH="+deployment.DataPassword)
+	if out, err := cmd.CombinedOutput(); err != nil || len(out) == 0 || strings.Contains(string(out), "ERR") {
+		t.Fatalf("%s: %s (%v)", script, out, err)
 	}
 }
 
@@ -116,8 +129,8 @@ func returnByHand(redis *redisSource, h *importTarget) {
 	redis.replicateFrom(h.master())
 	h.killNodes()
 	redis.do("REPLICAOF", "NO", "ONE")
-	redis.do("CONFIG", "SET", "min-replicas-to-write", "0")
-	redis.do("CONFIG", "REWRITE")
+	runGuideStep(redis.t, "**Lift the fence", redis.addr())
+	runGuideStep(redis.t, "**Record a new epoch", redis.addr())
 	if len(redis.Machines) > 1 {
 		for i := range redis.Machines {
 			redis.awaitServer(i)
@@ -134,7 +147,7 @@ func checkRestartIsHarmless(t *testing.T, redis *redisSource, reason string, ret
 	h.runCleanly("cutover")
 	returnToRedis(redis, h)
 	redis.do("DEL", "session:ada")
-	book := startWriteBook(t, redis.addr())
+	book := startWriteBook(t, redis.addr(), h.Nodes[0].Addr()) // the cluster must not accept any
 
 	h.startNodes()
 	h.await("reason", reason)

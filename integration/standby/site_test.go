@@ -104,7 +104,7 @@ func (s *site) queryOnce(n *testkit.Node, args []string) (testkit.Reply, error) 
 }
 
 // master waits until the cluster has a master, whether or not it accepts writes, and the other
-// running nodes follow it.
+// running nodes follow it. After a restart, it also waits until a primary has asked its peer.
 func (s *site) master() (master *testkit.Node) {
 	s.t.Helper()
 	eventually(s.t, "the cluster has a master", func() error {
@@ -112,6 +112,8 @@ func (s *site) master() (master *testkit.Node) {
 		for _, i := range s.Alive() {
 			r, err := s.query(s.Nodes[i], "INFO", "replication")
 			switch info := testkit.ParseInfo(string(r.Text)); {
+			case info["holdfast_phase"] == "resuming":
+				return errors.New("the cluster is waiting for its peer")
 			case info["role"] == "master" || info["holdfast_leader"] == "1":
 				master = s.Nodes[i]
 			case info["master_link_status"] != "up":

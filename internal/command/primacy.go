@@ -16,6 +16,8 @@ func CheckWritable(s *primacy.State) error {
 	switch {
 	case s.Writable():
 		return nil
+	case s.Resuming:
+		return resp.ErrResuming
 	case !s.Replicating():
 		return resp.Fenced(s.Peer.Addr)
 	case s.Peer.Kind.IsRedis():
@@ -29,6 +31,8 @@ func CheckReadable(s *primacy.State) error {
 	switch {
 	case s.Readable():
 		return nil
+	case s.Resuming:
+		return resp.ErrResuming
 	case s.Replicating():
 		return resp.ErrSyncing
 	}
@@ -71,7 +75,7 @@ func primacySet(sc *ScriptContext, args [][]byte) resp.Value {
 		return resp.Err(err)
 	}
 	next.Version, next.Since = current.Version+1, current.Since
-	if next.Writable() != current.Writable() {
+	if next.IsPrimary() != current.IsPrimary() {
 		next.Since = sc.r.Now()
 	}
 	sc.tx.SetPrimacy(next)

@@ -92,6 +92,8 @@ type Config struct {
 	LogStore        string        // LogStoreWAL or LogStoreBolt
 	DigestEvery     int           // log entries between digest checks; 0 disables them
 
+	BootstrapStandby bool // a new cluster starts fenced
+
 	SessionPolicies session.Policies // added to the cluster unless they have existed there
 
 	// Users and TLS.

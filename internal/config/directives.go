@@ -295,6 +295,14 @@ var clusterDirectives = []Directive{
 		kind: listKind{"host:port,…", func(c *Config) string { return strings.Join(c.Join, ",") }, setJoin},
 	},
 	{
+		Name: "bootstrap-standby", Group: groupCluster, Default: "no",
+		Short: "Create the cluster as a standby, so that it serves no clients while it is empty.",
+		Long: "A new cluster starts fenced and waits for `holdfast standby start` or `holdfast import start`. Set it on every node. " +
+			"The directive has no effect on an existing cluster, so it can stay in place after a promotion. " +
+			"See [Set up a standby](../guides/disaster-recovery.md#set-up-a-standby).",
+		kind: boolKind(func(c *Config) *bool { return &c.BootstrapStandby }),
+	},
+	{
 		Name: "raft-port", Group: groupCluster, Default: "16379",
 		Short: "Port for communication between nodes.",
 		Long:  "Defaults to `port` (or `tls-port` if `port` is 0) plus 10000, or minus 10000 if that would exceed 65535.",

@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/store"
 )
@@ -14,6 +15,13 @@ func (b *base) importSource(addr string) *psyncclient.Server {
 	return &psyncclient.Server{
 		Addr: addr, User: c.MasterUser, Password: c.NodePassword(), Dial: b.certs.Dialer(c),
 	}
+}
+
+// endsOutage reports whether, as far as this node knows, the cluster has lacked a master for long
+// enough that its peer may have taken over.
+func (b *base) endsOutage() bool {
+	s := b.roles.State()
+	return s.LastMaster == "" || b.clock.Boot()-s.LastReported >= importer.LostAfter
 }
 
 type importerHost struct{ n *Node }

@@ -77,6 +77,8 @@ func openReplica(b *base, args *Config, later *Node) (*replica, error) {
 			NodeID:    cfg.NodeID,
 			ClusterID: later.clusterID,
 			Settings:  replicatedSettings(cfg),
+			Standby:   cfg.BootstrapStandby,
+			Restarted: b.endsOutage,
 			Timeouts:  &b.scripts.Timeouts,
 			Alone:     func() bool { return b.roles.Role().Alone },
 			Health:    func() map[string]store.Health { return later.memberSync.HealthAtElection() },

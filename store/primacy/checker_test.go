@@ -81,6 +81,8 @@ const (
 	needlessDiscard
 	fenceLifted
 	staleRedirect
+	yieldedUnasked
+	resumedUnasked
 	noExit
 )
 
@@ -92,6 +94,8 @@ func (v violation) String() string {
 		needlessDiscard: "--discard is required although nothing was given up",
 		fenceLifted:     "an operator's fence was lifted without a command",
 		staleRedirect:   "the Sentinels were pointed at a stale side",
+		yieldedUnasked:  "a cluster gave up its writes although no operator had asked for that",
+		resumedUnasked:  "a deposed primary serves after a restart, before its wait has timed out",
 		noExit:          "a state has no exit",
 	}[v]
 }
@@ -288,7 +292,8 @@ func (s writeStatus) String() string {
 
 func describe(s *primacy.State) string {
 	return fmt.Sprintf("%v@%d", s.Phase, s.Epoch) + flag(hasPeer(s), "peer="+s.Peer.ID) + flag(s.HoldsEpoch, "holds-epoch") +
-		flag(s.Confirmed, "confirmed") + flag(s.Forced, "forced") + flag(s.Unreplicated, "unreplicated")
+		flag(s.Confirmed, "confirmed") + flag(s.Forced, "forced") + flag(s.Unreplicated, "unreplicated") +
+		flag(s.Resuming, "resuming")
 }
 
 func flag(set bool, name string) string {

@@ -157,7 +157,7 @@ func (Dissolve) apply(s *State) ([]Action, error) {
 type Fence struct{}
 
 func (Fence) apply(s *State) ([]Action, error) {
-	if !s.Writable() || s.Peer.Kind.IsRedis() {
+	if !s.IsPrimary() || s.Peer.Kind.IsRedis() {
 		return nil, ErrPhase
 	}
 	s.Phase, s.HoldsEpoch, s.Unreplicated, s.Reason = Fenced, true, true, reasonOperator

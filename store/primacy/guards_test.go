@@ -17,6 +17,8 @@ import (
 const (
 	commands     = "TestModelOfStandby/commands"
 	restored     = "TestModelOfStandby/restore"
+	coldBoot     = "TestModelOfStandby/cold_boot"
+	replacement  = "TestModelOfStandby/empty_replacement"
 	oneImporter  = "TestModelOfImport/one_importer"
 	twoImporters = "TestModelOfImport/two_importers"
 )
@@ -57,11 +59,23 @@ var guards = []struct {
 	},
 	{
 		"an abandoned promotion unfences the previous primary", "holdfast.go",
-		"case s.HoldsEpoch:", "case s.HoldsEpoch && s.Writable():", commands, noExit,
+		"case s.HoldsEpoch:", "case s.HoldsEpoch && s.IsPrimary():", commands, noExit,
 	},
 	{
 		"a restored cluster is fenced", "step.go",
 		"s.leave(reasonRestored)", "", restored, writeMissing,
+	},
+	{
+		"a restarted primary asks its peer", "step.go",
+		"s.Resuming = s.Phase == Primary", "", coldBoot, resumedUnasked,
+	},
+	{
+		"a delayed claim does not end the wait after a restart", "holdfast.go",
+		"ours && e.Response", "ours", coldBoot, resumedUnasked,
+	},
+	{
+		"a cluster that is created as a standby is fenced", "step.go",
+		"s.leave(ReasonCreated)", "", replacement, writeMissing,
 	},
 	{
 		"a cutover fences Redis before draining it", "redis.go",
@@ -72,8 +86,16 @@ var guards = []struct {
 		"FenceRedis, CheckEpoch, Drain}", "FenceRedis, Drain}", twoImporters, twoWriters,
 	},
 	{
-		"the cluster yields to a Redis that is back in service", "redis.go",
-		", !o.Fenced && o.InService && !s.Forced:", ":", oneImporter, writeErased,
+		"the cluster yields to a later epoch on Redis", "redis.go",
+		"case o.Epoch > s.Epoch:", "case false:", "TestModelOfImport/cold_boot", resumedUnasked,
+	},
+	{
+		"the cluster does not yield to a restarted Redis", "redis.go",
+		"case o.Epoch > s.Epoch:", "case o.Epoch > s.Epoch, !o.Fenced && !s.Forced:", oneImporter, yieldedUnasked,
+	},
+	{
+		"a rollback continues after Redis loses its fence", "redis.go",
+		" && o.Epoch == s.Epoch: //", ": //", oneImporter, yieldedUnasked,
 	},
 	{
 		"a rollback copies the data again after Redis restarts", "redis.go",

@@ -6,7 +6,7 @@ type Claim struct {
 	Epoch      uint64 `json:"epoch"`
 	Peer       string `json:"peer"`        // cluster ID of the sender's peer; "" if it has none
 	HoldsEpoch bool   `json:"holds-epoch"` // the epoch belongs to the sender
-	Writable   bool   `json:"writable"`    // the sender accepts writes
+	Writable   bool   `json:"writable"`    // see State.IsPrimary
 	Paused     bool   `json:"paused"`      // the sender is a fenced primary that may resume at will
 	Forced     bool   `json:"forced"`      // see State.Forced
 	Joining    bool   `json:"joining"`     // the sender asks to become the receiver's standby
@@ -21,7 +21,7 @@ const redisPeer = "redis"
 // Claim returns the claim that describes the state.
 func (s *State) Claim() Claim {
 	c := Claim{
-		Epoch: s.Epoch, Peer: s.Peer.ID, HoldsEpoch: s.HoldsEpoch, Writable: s.Writable(), Forced: s.Forced,
+		Epoch: s.Epoch, Peer: s.Peer.ID, HoldsEpoch: s.HoldsEpoch, Writable: s.IsPrimary(), Forced: s.Forced,
 		Paused: s.Phase == Fenced && s.HoldsEpoch, Joining: s.Phase == Syncing && !s.Confirmed,
 	}
 	if s.Peer.Kind.IsRedis() {
@@ -35,10 +35,16 @@ type Heard struct {
 	Claim Claim
 	From  Peer   // the sender
 	Self  string // this cluster's ID
+	// Response is set if the claim answers this cluster's request, and is therefore recent.
+	Response bool
 }
 
 func (e Heard) apply(s *State) ([]Action, error) {
-	switch ours, theirs := s.Peer.is(e.From), e.Claim.Peer == e.Self; {
+	ours, theirs := s.Peer.is(e.From), e.Claim.Peer == e.Self
+	if ours && e.Response {
+		s.Resuming = false
+	}
+	switch {
 	case ours && theirs:
 		return s.heardPeer(e.Claim), nil
 	case ours:
@@ -80,7 +86,7 @@ func (s *State) adopt(c Claim) {
 	replicating := s.Replicating()
 	s.Epoch, s.HoldsEpoch, s.Forced, s.Mark = c.Epoch, !c.HoldsEpoch, false, ""
 	switch {
-	case s.HoldsEpoch && !s.Writable() && !s.Unreplicated: // it has given up its data to follow the peer
+	case s.HoldsEpoch && !s.IsPrimary() && !s.Unreplicated: // it has given up its data to follow the peer
 		s.halt(reasonConflict)
 	case s.Reason == reasonOperator: // only an operator lifts this fence
 	case s.HoldsEpoch: // the peer has abandoned a promotion, or has become the standby again
@@ -121,7 +127,7 @@ func (s *State) heardStranger(c Claim, from Peer) {
 
 // supersede yields to a cluster outside the pair that accepts writes in a later epoch.
 func (s *State) supersede(c Claim) {
-	if s.HoldsEpoch || s.Writable() {
+	if s.HoldsEpoch || s.IsPrimary() {
 		s.leave(reasonSuperseded)
 		s.Epoch, s.Unreplicated = c.Epoch, true
 	}

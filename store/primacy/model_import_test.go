@@ -18,6 +18,7 @@ import (
 func TestModelOfImport(t *testing.T) {
 	for _, m := range []importModel{
 		{name: "one importer", clusters: 1, maxEpoch: 6, incidents: 2},
+		{name: "cold boot", clusters: 1, maxEpoch: 3, incidents: 1, boots: true},
 		{name: "two importers", clusters: 2, maxEpoch: 3},
 	} {
 		if fullRun {
@@ -40,6 +41,7 @@ type importModel struct {
 	clusters  side
 	maxEpoch  uint64
 	incidents uint8 // the total number of Redis restarts, manual takeovers and restores
+	boots     bool  // all nodes of a cluster can restart at any time
 }
 
 // A side is the index of a cluster, or redisSide.
@@ -63,6 +65,7 @@ type importWorld struct {
 type redisServer struct {
 	epoch    uint8 // the epoch record; 0 if there is none
 	holder   side
+	byHand   bool // an operator has written the record
 	master   side // the cluster that it replicates from, or redisSide if it is a master
 	fenced   bool
 	hasWrite bool
@@ -152,6 +155,12 @@ func (importModel) exits() []exit[importWorld] {
 		},
 		reached: func(w importWorld) bool { return w.redis.serves() && w.redis.holder != 0 },
 	}, {
+		name: "a restarted Redis is fenced again", using: unattended,
+		from: func(w importWorld) bool {
+			return in(primacy.Primary)(w) && w.redis.serves() && !w.redis.byHand && w.importers[1].unused
+		},
+		reached: func(w importWorld) bool { return w.importers[0].serves() && !w.redis.serves() && w.sentinels == 0 },
+	}, {
 		name: "an interrupted rollback completes", using: unattended,
 		from: in(primacy.Releasing), reached: in(primacy.Fenced),
 	}}
@@ -186,6 +195,9 @@ func (m importModel) moves(w importWorld, to importMoves) {
 		w.replicate(i, to)
 		if w.incidents < m.incidents {
 			w.restore(i, to)
+		}
+		if m.boots {
+			w.boot(i, to)
 		}
 		if w.importers[i].round.active() {
 			w.continueRound(i, to)
@@ -241,9 +253,7 @@ func (w *importWorld) copyFromRedis(i side) {
 
 func (w *importWorld) observe(i side) primacy.Source {
 	r := &w.redis
-	source := primacy.Source{
-		Epoch: uint64(r.epoch), Fenced: !r.serves(), Replica: r.master == i, InService: w.sentinels != i,
-	}
+	source := primacy.Source{Epoch: uint64(r.epoch), Fenced: !r.serves(), Replica: r.master == i}
 	switch {
 	case r.holder == 1-i, r.master == 1-i:
 		source.Holder = primacy.HeldByOther
@@ -251,6 +261,22 @@ func (w *importWorld) observe(i side) primacy.Source {
 		source.Holder = primacy.HeldBySelf
 	}
 	return source
+}
+
+// report passes the result of a poll to cluster i. Only an operator's record, or the commands of
+// another importer, may make the cluster give up writes that Redis lacks.
+func (w *importWorld) report(i side, source primacy.Source) []primacy.Action {
+	c := &w.importers[i]
+	before := c.State
+	actions, _ := step(&w.importers[i].State, primacy.Observed{Source: source})
+	soleCopy := before.Phase == primacy.Primary || before.Phase == primacy.Releasing && before.Unreplicated
+	if soleCopy && c.Phase == primacy.Fenced && !w.redis.byHand && w.importers[1-i].unused {
+		w.broken = yieldedUnasked
+	}
+	if before.Resuming {
+		w.checkResumed(i)
+	}
+	return actions
 }
 
 func (w importWorld) poll(i side, to importMoves) {
@@ -269,7 +295,7 @@ func (w importWorld) poll(i side, to importMoves) {
 		label.kind = remote // a background round would abandon the cutover first
 	}
 	source := w.observe(i)
-	actions, _ = step(&w.importers[i].State, primacy.Observed{Source: source})
+	actions = w.report(i, source)
 	c := &w.importers[i]
 	if len(actions) == 0 {
 		c.doubt = settled
@@ -340,7 +366,7 @@ func (w *importWorld) execute(i side, action primacy.Action) bool {
 		w.copyFromRedis(i)
 	case primacy.WriteEpoch:
 		if r.serves() && uint64(r.epoch) < c.Epoch {
-			r.epoch, r.holder = uint8(c.Epoch), holder
+			r.epoch, r.holder, r.byHand = uint8(c.Epoch), holder, false
 		}
 		return uint64(r.epoch) == c.Epoch && r.holder == holder
 	case primacy.CheckEpoch:
@@ -383,7 +409,29 @@ func (w *importWorld) betweenRounds() bool {
 	return !w.importers[0].round.active() && !w.importers[1].round.active()
 }
 
-// restartRedis forgets REPLICAOF, and possibly the fence or the data that Reverse has copied.
+// boot restarts all nodes of cluster i, or ends its wait for Redis.
+func (w importWorld) boot(i side, to importMoves) {
+	if w.importers[i].Resuming {
+		step(&w.importers[i].State, primacy.TimedOut{})
+		to(move{local, i.String(), "stops waiting for Redis"}, w)
+		return
+	}
+	w.importers[i].round = round{}
+	step(&w.importers[i].State, primacy.Restarted{})
+	w.checkResumed(i)
+	to(move{fault, i.String(), "boots"}, w)
+}
+
+// checkResumed records a violation if i, which has just restarted, serves although Redis has
+// recorded a later epoch.
+func (w *importWorld) checkResumed(i side) {
+	if c := &w.importers[i]; c.serves() && hasPeer(c.State) && uint64(w.redis.epoch) > c.Epoch {
+		w.broken = resumedUnasked
+	}
+}
+
+// restartRedis forgets REPLICAOF, and possibly the fence or the data that Reverse has copied. A
+// restart from the original files also loses the epoch record, and resets the Sentinels.
 func (w importWorld) restartRedis(to importMoves) {
 	if w.redis.serves() {
 		return
@@ -401,24 +449,30 @@ func (w importWorld) restartRedis(to importMoves) {
 	w.redis.fenced = false
 	w.openRedis(contested)
 	to(move{fault, "Redis", "restarts without a fence"}, w)
+	if w.betweenRounds() {
+		w.redis, w.sentinels = redisServer{holder: redisSide, master: redisSide}, redisSide
+		w.openRedis(contested)
+		to(move{fault, "Redis", "restarts from its original files"}, w)
+	}
 }
 
-// takeBack is an operator who unfences Redis and repoints the Sentinels by hand. This is the
-// documented exit if no cluster is paired with Redis, and it then includes deleting the epoch
-// record. The model excludes a takeover between a poll and its actions, which cannot detect it.
+// takeBack is an operator who unfences Redis, records an epoch that exceeds all others, and repoints
+// the Sentinels by hand. This is the documented exit if no cluster is paired with Redis. The model
+// excludes a takeover between a poll and its actions, which cannot detect it.
 func (w importWorld) takeBack(to importMoves) {
 	if !w.betweenRounds() {
 		return
 	}
 	w.redis.fenced, w.redis.master, w.sentinels = false, redisSide, redisSide
+	w.redis.epoch = max(w.redis.epoch, uint8(max(w.importers[0].Epoch, w.importers[1].Epoch))+1)
+	w.redis.holder, w.redis.byHand = redisSide, true
 	w.openRedis(deposed)
-	next := w
-	next.incidents++
-	to(move{fault, "Redis", "is put back into service by hand"}, next)
-	if !hasPeer(w.importers[0].State) && !hasPeer(w.importers[1].State) {
-		w.redis.epoch, w.redis.holder = 0, redisSide
-		to(move{remote, "Redis", "is put back into service by hand, without its epoch record"}, w)
+	label := move{remote, "Redis", "is put back into service by hand"}
+	if hasPeer(w.importers[0].State) || hasPeer(w.importers[1].State) {
+		label.kind = fault
+		w.incidents++
 	}
+	to(label, w)
 }
 
 // openRedis records that Redis accepts writes without the knowledge of the clusters.
@@ -467,7 +521,7 @@ func (w importWorld) restore(i side, to importMoves) {
 // polled applies the poll that precedes a command. The round's actions may all have failed.
 func (w *importWorld) polled(i side) primacy.Source {
 	source := w.observe(i)
-	step(&w.importers[i].State, primacy.Observed{Source: source})
+	w.report(i, source)
 	return source
 }
 

@@ -22,6 +22,8 @@ func TestModelOfStandby(t *testing.T) {
 		{name: "delayed claim", clusters: 2, maxEpoch: 3, delays: true},
 		{name: "concurrent operations", clusters: 2, maxEpoch: 3, overlap: true},
 		{name: "third cluster", clusters: 3, maxEpoch: 2},
+		{name: "cold boot", clusters: 2, maxEpoch: 2, boots: true, delays: true},
+		{name: "empty replacement", clusters: 2, maxEpoch: 4, replacements: 1},
 	}
 	if fullRun {
 		for i := range models {
@@ -49,6 +51,10 @@ type standbyModel struct {
 	restores uint8 // how many times a cluster is restored from a backup
 	delays   bool  // the network keeps any one claim, and delivers it at any time, repeatedly
 	overlap  bool  // one operation can be suspended between any two steps while others run
+	boots    bool  // all nodes of a cluster can restart at any time
+	// replacements is how many times a cluster is lost, and a new one is created as a standby at its
+	// addresses. It requires that the third site is unused.
+	replacements uint8
 }
 
 var siteNames = [...]string{"A", "B", "C"}
@@ -61,6 +67,7 @@ type standbyWorld struct {
 	suspended operation
 	write     writeStatus
 	restores  uint8
+	replaced  uint8
 	broken    violation // set by a move that violates an invariant
 	obsolete  bool      // the sender of the delayed claim has since been restored
 	irregular bool      // an operator has forced, dissolved or restored something
@@ -194,7 +201,7 @@ func (m standbyModel) calm(w standbyWorld) standbyWorld {
 	for i := range w.sites {
 		w.sites[i].hasWrite, w.sites[i].unaware = false, [3]bool{}
 	}
-	return standbyWorld{sites: w.sites, write: discarded, restores: m.restores, irregular: true}
+	return standbyWorld{sites: w.sites, write: discarded, restores: m.restores, replaced: m.replacements, irregular: true}
 }
 
 // Moves. A method with a value receiver reports moves, and one with a pointer receiver is an
@@ -204,12 +211,12 @@ type standbyMoves = func(move, standbyWorld)
 
 func (m standbyModel) moves(w standbyWorld, to standbyMoves) {
 	for i := range m.clusters {
-		w.sites[i].halted = w.sites[i].halted && !w.sites[i].Writable() // a primary has no source
+		w.sites[i].halted = w.sites[i].halted && !w.sites[i].IsPrimary() // a primary has no source
 	}
 	for i := range m.clusters {
 		w.acknowledge(i, to)
-		if w.restores < m.restores && !w.sites[i].unused {
-			w.restore(i, to)
+		if !w.sites[i].unused {
+			m.incidents(w, i, to)
 		}
 		for j := range m.clusters {
 			if w.sites[i].peerIs(j) {
@@ -237,9 +244,54 @@ func (m standbyModel) moves(w standbyWorld, to standbyMoves) {
 		}
 	}
 	if w.delayed.claim != nil {
-		w.hear(w.delayed)
+		w.hear(w.delayed, false)
 		to(move{fault, siteNames[w.delayed.to], "receives the delayed claim"}, w)
 	}
+}
+
+func (m standbyModel) incidents(w standbyWorld, i int, to standbyMoves) {
+	if w.restores < m.restores {
+		w.restore(i, to)
+	}
+	if w.replaced < m.replacements {
+		w.replace(i, to)
+	}
+	if next := w; w.sites[i].Resuming {
+		step(&next.sites[i].State, primacy.TimedOut{})
+		to(move{local, siteNames[i], "stops waiting for its peer"}, next)
+	}
+	if m.boots {
+		step(&w.sites[i].State, primacy.Restarted{})
+		w.checkResumed(i)
+		to(move{fault, siteNames[i], "boots"}, w)
+	}
+}
+
+// checkResumed records a violation if i, which has just restarted, serves although its peer has
+// taken over.
+func (w *standbyWorld) checkResumed(i int) {
+	for j := range w.sites {
+		if s, peer := &w.sites[i], &w.sites[j]; s.serves() && s.peerIs(j) && peer.IsPrimary() && peer.Epoch > s.Epoch {
+			w.broken = resumedUnasked
+		}
+	}
+}
+
+// replace puts an empty cluster at the addresses of i, where clients find it at once. The new
+// cluster has another ID, so the lost one takes the name of the third site, which never responds.
+func (w standbyWorld) replace(i int, to standbyMoves) {
+	w.replaced++
+	w.retract(i)
+	w.irregular = true
+	other := &w.sites[1-i]
+	if other.unaware[i] = false; other.peerIs(i) {
+		orphan := *other.State
+		orphan.Peer = peerOf(2)
+		other.State = states.intern(orphan)
+	}
+	w.sites[i] = site{State: neverPaired}
+	step(&w.sites[i].State, primacy.Created{})
+	to(move{fault, siteNames[i], "is replaced by an empty cluster"}, w)
 }
 
 func (w standbyWorld) acknowledge(i int, to standbyMoves) {
@@ -269,7 +321,7 @@ func (w *standbyWorld) copyData(i, j int) bool {
 		return false
 	}
 	if verified := *w; source.peerIs(i) { // the source's claim is heard before its data is accepted
-		if verified.hear(w.claim(j, i)); !verified.sites[i].Replicating() {
+		if verified.hear(w.claim(j, i), true); !verified.sites[i].Replicating() {
 			return false
 		}
 	}
@@ -312,7 +364,7 @@ func (m standbyModel) poll(w standbyWorld, i, j int, to standbyMoves) {
 		next.delayed = request
 		to(move{fault, siteNames[i], "sends a claim that is delayed"}, next)
 	}
-	w.hear(request)
+	w.hear(request, false)
 	to(move{fault, siteNames[i], "polls, but the response is lost"}, w)
 	m.proceed(w, operation{response: w.claim(j, i), own: request.claim, stage: responded, current: related}, to)
 }
@@ -335,7 +387,7 @@ func (m standbyModel) resume(w standbyWorld, op operation, to standbyMoves) {
 	switch op.stage {
 	case responded:
 		op.stage, op.current = polled, op.current && *op.own == w.sites[i].Claim()
-		if slices.Contains(w.hear(op.response), primacy.Drain) {
+		if slices.Contains(w.hear(op.response, true), primacy.Drain) {
 			op.stage = draining
 		}
 		if op.current {
@@ -371,8 +423,12 @@ func (w *standbyWorld) claim(from, to int) message {
 	return message{claims.intern(w.sites[from].Claim()), from, to}
 }
 
-func (w *standbyWorld) hear(m message) []primacy.Action {
-	actions, _ := step(&w.sites[m.to].State, primacy.Heard{Claim: *m.claim, From: peerOf(m.from), Self: siteNames[m.to]})
+func (w *standbyWorld) hear(m message, response bool) []primacy.Action {
+	resuming := w.sites[m.to].Resuming
+	actions, _ := step(&w.sites[m.to].State, primacy.Heard{Claim: *m.claim, From: peerOf(m.from), Self: siteNames[m.to], Response: response})
+	if resuming {
+		w.checkResumed(m.to)
+	}
 	return actions
 }
 

@@ -19,9 +19,6 @@ type Source struct {
 	Holder  Holder
 	Fenced  bool // the master rejects writes, because it is fenced or is a Replica
 	Replica bool // the master has been made a replica of this cluster
-	// InService is set if applications appear not to use this cluster. Either the Sentinels name a
-	// server outside it, or no Sentinel responds and an operator has lifted the fence.
-	InService bool
 }
 
 // Observed reports a successful poll of Redis.
@@ -32,6 +29,8 @@ func (e Observed) apply(s *State) ([]Action, error) {
 	switch {
 	case !s.Peer.Kind.IsRedis():
 		return nil, nil
+	case s.Phase == Primary:
+		return s.keepFenced(o), nil
 	case o.Holder == HeldByOther:
 		s.leave(reasonOther)
 		return nil, nil
@@ -39,30 +38,37 @@ func (e Observed) apply(s *State) ([]Action, error) {
 		return []Action{WriteEpoch, FenceRedis, CheckEpoch}, nil
 	case s.Phase == Promoting:
 		return []Action{WriteEpoch, FenceRedis, CheckEpoch, Drain}, nil
-	case s.Phase == Primary:
-		return s.keepFenced(o), nil
 	case s.Phase == Releasing:
 		return s.release(o), nil
 	}
 	return s.keepUnfenced(o), nil
 }
 
-// keepFenced returns the actions that keep clients away from Redis after a cutover.
+// keepFenced returns the actions that keep clients away from Redis after a cutover. The cluster
+// yields only to a record on Redis. A missing fence, or Sentinels that name Redis, prove nothing:
+// a restart from the original files has the same effect.
 func (s *State) keepFenced(o Source) []Action {
-	unrecorded := s.Forced && o.Holder != HeldBySelf // if so, any fence is not this cluster's
-	if unrecorded {
-		s.Epoch = max(s.Epoch, o.Epoch+1)
-	}
+	s.Resuming = false
+	other := o.Holder == HeldByOther
+	unrecorded := other || s.Forced && o.Holder != HeldBySelf // if so, any fence is not this cluster's
+	// A forced cutover has not claimed its epoch on Redis, so it loses to a cutover that has.
+	overtaken := s.Forced && (o.Fenced || o.Epoch == s.Epoch)
 	switch {
-	case o.Epoch > s.Epoch, !o.Fenced && o.InService && !s.Forced:
+	case other && (o.Epoch > s.Epoch || overtaken):
+		s.leave(reasonOther)
+		return nil
+	case o.Epoch > s.Epoch:
 		s.leave(reasonRedis)
 		return nil
+	case unrecorded && s.Forced:
+		s.Epoch = max(s.Epoch, o.Epoch+1)
+	case unrecorded: // WriteEpoch fails if the other cluster is in service, which raises an alert
 	case o.Fenced && s.Confirmed:
 		return []Action{Redirect}
-	case o.Fenced && !unrecorded:
+	case o.Fenced:
 		return []Action{FenceRedis, Redirect, Disconnect}
 	}
-	s.Confirmed = false // if it was set, Redis has lost its fence, probably in a restart
+	s.Confirmed = false
 	return []Action{WriteEpoch, FenceRedis, CheckEpoch, Redirect, Disconnect}
 }
 
@@ -70,7 +76,7 @@ func (s *State) keepFenced(o Source) []Action {
 func (s *State) release(o Source) []Action {
 	s.Epoch = max(s.Epoch, o.Epoch) // another importer may have abandoned a cutover in the meantime
 	switch {
-	case s.Unreplicated && !o.Fenced:
+	case s.Unreplicated && !o.Fenced && o.Epoch == s.Epoch: // otherwise Redis has merely restarted
 		s.leave(reasonRedis)
 		return nil
 	case s.Unreplicated:
@@ -106,7 +112,7 @@ type Silent struct{}
 
 func (Silent) apply(s *State) ([]Action, error) {
 	switch {
-	case s.Phase != Primary || !s.Peer.Kind.IsRedis():
+	case !s.Writable() || !s.Peer.Kind.IsRedis():
 		return nil, nil
 	case s.Forced:
 		return []Action{Redirect}, nil

@@ -41,7 +41,7 @@ func (p Phase) String() string {
 // that has never had a peer. States are comparable, and a stored State must not be modified.
 type State struct {
 	// Version identifies this revision of the record, so that a change is applied at most once.
-	// Since is the cluster time (ms) at which the cluster last started or stopped accepting writes.
+	// Since is the cluster time (ms) at which the cluster last became or ceased to be the primary.
 	// Both are assigned when the record is stored, and Step ignores them.
 	Version uint64
 	Since   int64
@@ -57,6 +57,9 @@ type State struct {
 	Forced    bool // this cluster claimed Epoch without draining the peer
 	// Unreplicated is set if this cluster may hold acknowledged writes that exist nowhere else.
 	Unreplicated bool
+	// Resuming is set while a Primary that has been down asks its peer whether it is still the
+	// primary. It serves no clients in the meantime.
+	Resuming bool
 	// Mark is the position in this cluster's history at which it took over after draining the peer.
 	// If the peer becomes the standby, it needs only the changes after that position.
 	Mark   string
@@ -113,8 +116,11 @@ func ListOf(elements ...string) List { return List(strings.Join(elements, " ")) 
 // Elements returns the elements in a new slice.
 func (l List) Elements() []string { return strings.Fields(string(l)) }
 
+// IsPrimary reports whether the cluster accepts writes, or will once it has finished Resuming.
+func (s *State) IsPrimary() bool { return s == nil || s.Phase == Standalone || s.Phase == Primary }
+
 // Writable reports whether clients may write.
-func (s *State) Writable() bool { return s == nil || s.Phase == Standalone || s.Phase == Primary }
+func (s *State) Writable() bool { return s == nil || s.IsPrimary() && !s.Resuming }
 
 // Readable reports whether clients may read keys. They may not if the keys are incomplete or are no
 // longer kept up to date, because a revoked session would then appear valid.
@@ -138,7 +144,7 @@ const format = 'O'
 var errMalformed = errors.New("malformed primacy record")
 
 func (s *State) flags() []*bool {
-	return []*bool{&s.HoldsEpoch, &s.Confirmed, &s.Forced, &s.Unreplicated}
+	return []*bool{&s.HoldsEpoch, &s.Confirmed, &s.Forced, &s.Unreplicated, &s.Resuming}
 }
 
 func (s *State) texts() []*string {

@@ -15,7 +15,7 @@ var sampleStates = []primacy.State{
 	{Forced: true, Since: -1, Reason: strings.Repeat("x", primacy.MaxBytes)},
 	{
 		Version: math.MaxUint64, Since: 1_700_000_000_000, Phase: primacy.Primary, Epoch: 300,
-		Unreplicated: true, Mark: "history:42", Reason: "reason",
+		Unreplicated: true, Resuming: true, Mark: "history:42", Reason: "reason",
 		Peer: primacy.Peer{
 			Kind: primacy.RedisCluster, Limits: primacy.NoFence | primacy.NoRollback, ID: "mymaster",
 			Addr: "a:6379", Nodes: primacy.ListOf("a:26379", "b:26379"), Servers: primacy.ListOf("a:6379=0"),
@@ -50,7 +50,7 @@ func TestParseRejectsMalformedRecords(t *testing.T) {
 	records := map[string]string{
 		"unknown format": "X" + valid[1:],
 		"unknown phase":  (&primacy.State{Phase: primacy.Fenced + 1}).Encode(),
-		"unknown flag":   valid[:2] + "\x10" + valid[3:],
+		"unknown flag":   valid[:2] + "\x20" + valid[3:],
 		"unknown kind":   (&primacy.State{Peer: primacy.Peer{Kind: primacy.RedisCluster + 1}}).Encode(),
 		"trailing byte":  valid + "\x00",
 		"too long":       (&primacy.State{Mark: "m", Reason: strings.Repeat("x", primacy.MaxBytes)}).Encode(),

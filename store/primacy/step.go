@@ -21,6 +21,7 @@ func Step(s State, e Event) (State, []Action, error) {
 	if next.Phase != Fenced {
 		next.Reason = ""
 	}
+	next.Resuming = next.Resuming && next.Phase == Primary
 	return next, actions, nil
 }
 
@@ -83,6 +84,36 @@ const (
 	reasonRolledBack = "the import was rolled back to Redis"
 	reasonRestored   = "it was restored from a backup of a cluster that had a peer"
 )
+
+// ReasonCreated is the Reason of a cluster that was created as a standby and has never had a peer.
+const ReasonCreated = "it was created as a standby and has no data yet"
+
+// Created reports that a new cluster is meant to become a standby. It starts fenced, because
+// applications may already know its addresses.
+type Created struct{}
+
+func (Created) apply(s *State) ([]Action, error) {
+	s.leave(ReasonCreated)
+	return nil, nil
+}
+
+// Restarted reports that the cluster has a master again after an outage, during which the peer may
+// have taken over.
+type Restarted struct{}
+
+func (Restarted) apply(s *State) ([]Action, error) {
+	s.Resuming = s.Phase == Primary
+	return nil, nil
+}
+
+// TimedOut reports that the peer has not responded in time after Restarted. The cluster resumes
+// regardless, because losing a standby must not take the primary down.
+type TimedOut struct{}
+
+func (TimedOut) apply(s *State) ([]Action, error) {
+	s.Resuming = false
+	return nil, nil
+}
 
 // Completed reports that all actions succeeded. Epoch and Phase are those of the state that
 // requested the actions.

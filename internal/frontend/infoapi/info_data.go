@@ -135,7 +135,11 @@ func (r *report) replication() {
 	r.line("repl_backlog_first_byte_offset", 0)
 	r.line("repl_backlog_histlen", 0)
 	if !side.Writable() { // no node reports role:master, so tools need another way to find it
-		r.line("holdfast_phase", side.Phase.String())
+		phase := side.Phase.String()
+		if side.Resuming {
+			phase = "resuming"
+		}
+		r.line("holdfast_phase", phase)
 		r.line("holdfast_leader", boolToInt(leader))
 	}
 	r.psyncReplicas()

@@ -18,6 +18,7 @@ type Primacy struct {
 	HoldsEpoch   bool   `json:"holds-epoch"`
 	Confirmed    bool   `json:"confirmed"`
 	Unreplicated bool   `json:"unreplicated"`
+	Resuming     bool   `json:"resuming"`
 	Reason       string `json:"reason"`
 	Peer         Peer   `json:"peer"`
 	// Problem is what the master reports to be wrong with the relationship, or "".
@@ -62,7 +63,7 @@ func DescribePrimacy(s *primacy.State, progress *store.Import, problem string, n
 	}
 	p := &Primacy{
 		Phase: s.Phase.String(), Epoch: s.Epoch, HoldsEpoch: s.HoldsEpoch, Confirmed: s.Confirmed,
-		Unreplicated: s.Unreplicated, Reason: s.Reason, Problem: problem,
+		Unreplicated: s.Unreplicated, Resuming: s.Resuming, Reason: s.Reason, Problem: problem,
 		Peer: Peer{
 			Address: s.Peer.Addr,
 			NoFence: s.Peer.Limits&primacy.NoFence != 0, NoRollback: s.Peer.Limits&primacy.NoRollback != 0,
@@ -149,6 +150,8 @@ func (p *Primacy) fenceRemedy() string {
 	switch {
 	case p.Peer.Kind == PeerRedis:
 		return fmt.Sprintf(`This cluster is still unfencing %s. Keep applications on Redis. If Redis is lost, run "holdfast import finish".`, p.peer())
+	case p.Reason == primacy.ReasonCreated:
+		return `Run "holdfast standby start --from HOST:PORT" to copy the primary's data. To serve clients without that data, run "holdfast standby unfence --accept-loss".`
 	case p.HoldsEpoch:
 		return `Run "holdfast standby unfence" to serve clients again.`
 	case p.Peer.Kind == PeerCluster:
@@ -162,6 +165,9 @@ func (p *Primacy) fenceRemedy() string {
 // changingPrimary reports the phases in which neither side may accept writes.
 func changingPrimary(c *Cluster) string {
 	switch p := c.Primacy; {
+	case p.in(primacy.Primary) && p.Resuming:
+		return fmt.Sprintf("This cluster has restarted, and serves no clients until %s confirms that it has not taken over. Without a response, service resumes in a few seconds. Run %s to follow the progress.",
+			p.peer(), p.command("status"))
 	case p.in(primacy.Promoting):
 		return fmt.Sprintf("WRITES REJECTED: this cluster is taking over from %s, which must first be fenced and drained.%s Run %s to follow the progress.",
 			p.peer(), p.problemText(), p.command("status"))
@@ -249,7 +255,7 @@ func (p *Primacy) NextStep() string {
 		return "Correct the preflight findings, or override them with " + p.promote(" --ignore-preflight") + "."
 	case p.in(primacy.Following) && p.Halted == "" && p.Behind != nil:
 		return fmt.Sprintf("Run %s to take over, or %s to stop replicating.", p.promote(""), p.command(p.pick("abort", "stop")))
-	case p.in(primacy.Primary) && p.Confirmed:
+	case p.in(primacy.Primary) && p.Confirmed && !p.Resuming:
 		return p.pick(p.importAdvice(), `To remove or replace the standby, run "holdfast standby dissolve".`)
 	}
 	return cmp.Or(changingPrimary(c), unfencedPeer(c), halted(c), copying(c), "This cluster has no import and no standby.")

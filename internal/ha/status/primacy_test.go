@@ -42,6 +42,8 @@ func behind(s *situation)       { s.progress.CompleteUntil = now - 42_000 }
 func halted(s *situation)       { s.progress.Halted = "the source restarted" }
 func findings(s *situation)     { s.progress.Findings = "user app is missing.\nmaxmemory is too low.\n" }
 func denied(s *situation)       { s.problem = "authentication failed" }
+func resuming(s *situation)     { s.state.Resuming = true }
+func created(s *situation)      { s.state.Reason = primacy.ReasonCreated }
 func nothing(*situation)        {}
 
 // allSituations returns every combination of phase, peer and flags.
@@ -133,6 +135,7 @@ func TestPrimacyAdviceNamesTheNextCommand(t *testing.T) {
 		{primacy.Promoting, pair, denied, status.NoService, `Authentication failed. Run "holdfast standby status"`},
 		{primacy.Primary, pair, unconfirmed, status.Degraded, `may still accept writes. Make it reachable from this cluster, or run "holdfast standby fence"`},
 		{primacy.Primary, pair, denied, status.Degraded, `run "holdfast standby dissolve"`},
+		{primacy.Primary, pair, resuming, status.NoService, `serves no clients until the cluster at p:1 confirms`},
 		{primacy.Primary, redis, unconfirmed, status.Degraded, `permanently lost, run "holdfast import finish"`},
 		{primacy.Primary, redis, nothing, status.Healthy, `"holdfast import finish" to complete the migration, or "holdfast import rollback"`},
 		{primacy.Primary, redis, limited, status.Healthy, `away from Redis. Run "holdfast import finish" to complete the migration.`},
@@ -142,6 +145,7 @@ func TestPrimacyAdviceNamesTheNextCommand(t *testing.T) {
 		{primacy.Fenced, pair, holdsEpoch, status.NoService, `Run "holdfast standby unfence" `},
 		{primacy.Fenced, redis, unconfirmed, status.NoService, `still unfencing Redis at p:1`},
 		{primacy.Fenced, none, nothing, status.NoService, `run "holdfast standby unfence --accept-loss"`},
+		{primacy.Fenced, none, created, status.NoService, `has no data yet. Run "holdfast standby start --from HOST:PORT" `},
 		{primacy.Fenced, none, unreplicated, status.NoService, `This cluster may hold writes that exist nowhere else`},
 	} {
 		s := newSituation(c.phase, c.kind)

@@ -220,8 +220,7 @@ func (r *redisContact) unfence(ctx context.Context, s *primacy.State) error {
 	return unpause(ctx, r.held[0].Client)
 }
 
-// configure sets the two directives of the fence and saves them. The lag comes last, because a lag
-// without the fence means that an operator has lifted it.
+// configure sets the two directives of the fence and saves them.
 func (r *redisContact) configure(ctx context.Context, h heldServer, replicas, lag, afterRestart string) error {
 	for _, setting := range [][2]string{{minReplicas, replicas}, {maxLag, lag}} {
 		if _, err := h.Do(ctx, "CONFIG", "SET", setting[0], setting[1]); err != nil {

@@ -183,7 +183,7 @@ func (x *exchanger) poll(ctx context.Context, peer primacy.Peer) *contact {
 	c.peer.ID, c.peer.Addr = a.Cluster, a.addr
 	c.peer.Nodes = primacy.ListOf(nodes[max(0, len(nodes)-adminapi.MaxNodes):]...)
 	self := x.m.cfg.Cluster.ID()
-	c.master, c.event = a.client, primacy.Heard{Claim: a.Claim, From: c.peer, Self: self}
+	c.master, c.event = a.client, primacy.Heard{Claim: a.Claim, From: c.peer, Self: self, Response: true}
 	c.paired = a.Peer == self && !a.Replicating
 	c.active = a.Writable || a.Peer != "" && a.Peer != self
 	c.answer = a.message

@@ -125,13 +125,13 @@ func (m *Importer) takeOver(ctx context.Context, o adminapi.Options, redis bool)
 	return strings.Join(last.redis.warnings, "; "), nil
 }
 
-// electionWait is how long the peer must stay unreachable before it counts as lost. It is longer
-// than an election.
-const electionWait = 3 * time.Second
+// LostAfter is how long the peer must stay unreachable before it counts as lost, which allows a
+// forced promotion. It is longer than an election.
+const LostAfter = 3 * time.Second
 
 // awaitPeer executes rounds until the peer's master responds or counts as lost.
 func (m *Importer) awaitPeer(ctx context.Context) *contact {
-	for deadline := m.cfg.Clock.Boot() + electionWait; ; {
+	for deadline := m.cfg.Clock.Boot() + LostAfter; ; {
 		c := m.round(ctx)
 		if c.reach == primacy.Reached || m.cfg.Clock.Boot() >= deadline || m.state().Peer.Kind == primacy.None {
 			return c

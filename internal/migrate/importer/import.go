@@ -37,8 +37,7 @@ func (m *Importer) Start(ctx context.Context, from adminapi.ImportSource, o admi
 	source := c.redis.source
 	if source.Holder == primacy.HeldByOther {
 		return "", fmt.Errorf("another Holdfast cluster has taken over from the Redis server at %s. Run \"holdfast import rollback\" "+
-			"on that cluster, or if it no longer exists, send CONFIG SET min-replicas-to-write 0 and FUNCTION DELETE %s%d to Redis",
-			c.peer.Addr, replicator.EpochLibraryPrefix, source.Epoch)
+			"on that cluster, or if it no longer exists, follow \"Return to Redis after losing the cluster\" in the migration guide", c.peer.Addr)
 	}
 	follow := primacy.Follow{Peer: c.peer, Epoch: source.Epoch, Writable: !source.Fenced}
 	if err := m.mayFollow(&follow, o); err != nil {

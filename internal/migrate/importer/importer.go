@@ -85,6 +85,8 @@ const (
 	// pollTimeout limits the requests to one server during a poll. adminTimeout limits an action.
 	pollTimeout  = 1500 * time.Millisecond
 	adminTimeout = 5 * time.Second
+	// resumeTimeout limits how long a primary that has been down waits for its peer's response.
+	resumeTimeout = 5 * time.Second
 )
 
 // New returns an Importer, which is idle until Run is called.
@@ -101,7 +103,7 @@ func New(cfg Config) *Importer {
 // Refresh must be called on every heartbeat and whenever the node's role may have changed.
 func (m *Importer) Refresh() {
 	m.replicator.Refresh()
-	if s := m.cfg.Store.Primacy(); s != nil && s.Phase == primacy.Syncing && s.Confirmed && !m.progress().Copying {
+	if s := m.cfg.Store.Primacy(); s != nil && (s.Resuming || s.Phase == primacy.Syncing && s.Confirmed && !m.progress().Copying) {
 		wake.Notify(m.wake)
 	}
 }
@@ -142,10 +144,29 @@ func (m *Importer) maintain(ctx context.Context) {
 	if _, _, err := m.step(ctx, primacy.Abandon{}, nil); err != nil {
 		return
 	}
+	if m.state().Resuming {
+		m.resume(ctx)
+		return
+	}
 	c := m.round(ctx)
 	defer c.close()
 	if c.master != nil && m.state().Replicating() && m.cfg.Clock.Boot()-m.checked >= preflightInterval {
 		m.preflight(ctx, c.master)
+	}
+}
+
+// resume executes rounds until the peer has responded or resumeTimeout has passed. It retries even
+// if the connection is refused, because the peer may be starting too. The caller holds the turn.
+func (m *Importer) resume(ctx context.Context) {
+	wait, cancel := context.WithTimeout(ctx, resumeTimeout)
+	defer cancel()
+	for ok := true; ok; ok = clock.Sleep(wait, pollInterval/4) {
+		if m.round(wait).close(); !m.state().Resuming || !m.cfg.Log.IsMaster() {
+			return
+		}
+	}
+	if _, _, err := m.step(ctx, primacy.TimedOut{}, nil); err == nil {
+		m.cfg.Logger.Warn("resuming as the primary without a response from the peer", "peer", m.state().Peer.Addr)
 	}
 }
 
@@ -250,9 +271,9 @@ func (m *Importer) step(ctx context.Context, e primacy.Event, progress *store.Im
 	}
 	switch {
 	case progress != nil:
-	case next.Writable():
+	case next.IsPrimary():
 		progress = &store.Import{}
-	case prev.Writable():
+	case prev.IsPrimary():
 		progress = &store.Import{CompleteUntil: m.exchanger.lastCurrent()}
 	case e == primacy.Stop{} && prev.Peer.Kind.IsRedis():
 		progress, effects = &store.Import{}, replicator.Flush()
@@ -263,6 +284,9 @@ func (m *Importer) step(ctx context.Context, e primacy.Event, progress *store.Im
 	if next.Phase != prev.Phase {
 		m.cfg.Logger.Warn("primacy state changed", "phase", next.Phase, "epoch", next.Epoch, "forced", next.Forced,
 			"peer", max(prev.Peer.Addr, next.Peer.Addr), "reason", next.Reason)
+	}
+	if next.Phase == primacy.Primary && prev.Phase == next.Phase && prev.Confirmed && !next.Confirmed {
+		m.cfg.Logger.Warn("Redis has lost this cluster's fence and may have accepted writes", "peer", next.Peer.Addr)
 	}
 	m.replicator.Refresh()
 	return m.state(), actions, nil

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/migrate/replicator"
@@ -25,6 +26,7 @@ type redisContact struct {
 	info      map[string]string   // the master's INFO
 	source    primacy.Source
 	sentinels sentinels
+	reopened  []string     // see findReopened
 	held      []heldServer // nil until an action needs them
 	// incomplete holds the errors that affect only a replica or a Sentinel, and so do not stop the
 	// remaining actions.
@@ -44,7 +46,11 @@ func (r *redisContact) close() {
 
 // pollRedis finds the master of the Redis deployment, and reads its fence and its epoch.
 func (m *Importer) pollRedis(ctx context.Context, s *primacy.State) *contact {
-	r := &redisContact{m: m, addr: s.Peer.Addr, sentinels: m.pollSentinels(ctx, s.Peer)}
+	r := &redisContact{m: m, addr: s.Peer.Addr}
+	var search sync.WaitGroup
+	search.Go(func() { r.reopened = m.findReopened(ctx, s) })
+	r.sentinels = m.pollSentinels(ctx, s.Peer)
+	search.Wait()
 	c := &contact{peer: s.Peer, redis: r, event: primacy.Silent{}}
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
@@ -63,20 +69,53 @@ func (m *Importer) pollRedis(ctx context.Context, s *primacy.State) *contact {
 	return c
 }
 
+// findReopened returns the servers that the cutover has fenced but that are unfenced masters now.
+// After a restart from the original files, that may be any of them, whatever the Sentinels say.
+func (m *Importer) findReopened(ctx context.Context, s *primacy.State) (addrs []string) {
+	servers := serversOf(s.Peer)
+	if s.Phase != primacy.Primary || len(servers) < 2 || s.Peer.Limits&primacy.NoFence != 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	reopened := make([]bool, len(servers))
+	parallel(len(servers), func(i int) error {
+		c, err := m.server(servers[i].addr).Connect(ctx)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		info, err := c.Info(ctx, "default")
+		if err == nil && upstreamOf(info) == "" && !isHoldfast(info) {
+			replicas, err := c.Setting(ctx, minReplicas)
+			reopened[i] = err == nil && replicas != fenceReplicas
+		}
+		return err
+	})
+	for i, server := range servers {
+		if reopened[i] {
+			addrs = append(addrs, server.addr)
+		}
+	}
+	return addrs
+}
+
 func (r *redisContact) observe(ctx context.Context, s *primacy.State) (err error) {
 	// Until the source is fenced, its master is wherever its Sentinels or its operator put it.
 	// Afterward, only the servers that were fenced matter.
 	unfenced := !s.HoldsEpoch && s.Phase != primacy.Releasing || s.Forced
 	o, named := &r.source, r.sentinels.majority()
-	o.InService = named != "" && !slices.Contains(r.m.members(), named)
-	if o.InService && (unfenced || isServer(s.Peer, named)) {
+	if named != "" && !slices.Contains(r.m.members(), named) && (unfenced || isServer(s.Peer, named)) {
 		r.addr = named
+	}
+	if len(r.reopened) > 0 && !slices.Contains(r.reopened, r.addr) {
+		r.addr = r.reopened[0]
 	}
 	switch err := r.connect(ctx, unfenced && s.Peer.Kind != primacy.RedisCluster); {
 	case err != nil:
 		return err
 	case isHoldfast(r.info) && unfenced:
-		o.Holder = primacy.HeldByOther
+		o.Holder, o.Fenced = primacy.HeldByOther, true
 		return nil
 	case isHoldfast(r.info):
 		return errors.New("the server is a Holdfast node, not Redis")
@@ -89,12 +128,8 @@ func (r *redisContact) observe(ctx context.Context, s *primacy.State) (err error
 		o.Epoch, o.Holder, err = r.readEpoch(ctx, r.master)
 	}
 	o.Fenced = settings.replicas == fenceReplicas || upstreamOf(r.info) != ""
-	signed := settings.lag == r.m.fenceLag()
-	if signed && o.Fenced && o.Epoch == 0 { // a restart can lose the record but keep the fence
+	if settings.lag == r.m.fenceLag() && o.Fenced && o.Epoch == 0 { // a restart can lose the record but keep the fence
 		o.Holder = primacy.HeldBySelf
-	}
-	if named == "" { // an operator resets only one of the two settings, whereas a restart loses both
-		o.InService = signed && !o.Fenced
 	}
 	return err
 }
@@ -163,7 +198,7 @@ func (r *redisContact) readEpoch(ctx context.Context, c *psyncclient.Client) (ep
 		epoch = max(epoch, e)
 	}
 	switch records[epoch] {
-	case "", redisHolder:
+	case "", redisHolder: // an operator's record has no description
 		return epoch, primacy.HeldByRedis, err
 	case r.m.cfg.Cluster.ID():
 		return epoch, primacy.HeldBySelf, err

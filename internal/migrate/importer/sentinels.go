@@ -198,6 +198,14 @@ func (r *redisContact) redirect(ctx context.Context, s *primacy.State, a primacy
 	return errors.Join(errs...)
 }
 
+// misdirected returns an error if the Sentinels give applications an address outside this cluster.
+func (r *redisContact) misdirected() error {
+	if named := r.sentinels.majority(); named != "" && !slices.Contains(r.m.members(), named) {
+		return fmt.Errorf("the old Sentinels send applications to %s instead of this cluster; stop them, or start the old Redis master", named)
+	}
+	return nil
+}
+
 // announce makes the Sentinel adopt the master at addr. self is the sender of the hello message.
 func (s *sentinel) announce(ctx context.Context, self *store.Member, addr string) error {
 	master, err := s.Do(ctx, "SENTINEL", "MASTER", s.name)

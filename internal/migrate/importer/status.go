@@ -17,8 +17,12 @@ import (
 func (m *Importer) report(c *contact) {
 	s, err := m.state(), c.err
 	switch {
-	case s.Phase == primacy.Primary && c.redis != nil && s.Confirmed && c.master == nil:
-		err = nil // the operator is expected to shut down Redis
+	case s.Phase == primacy.Primary && c.redis != nil && s.Confirmed && c.reach == primacy.Unreachable:
+		err = c.redis.misdirected() // the operator is expected to shut down Redis
+	case s.Phase == primacy.Primary && c.redis != nil && c.redis.source.Holder == primacy.HeldByOther && !s.Confirmed:
+		err = errors.New("another cluster has also taken over from Redis, but not in a later epoch; stop the cluster whose data is stale")
+	case s.Phase == primacy.Primary && c.redis != nil && err == nil:
+		err = c.redis.misdirected()
 	case s.Phase == primacy.Primary && c.redis == nil:
 		err = m.standbyProblem(err)
 	}
@@ -87,6 +91,9 @@ func (m *Importer) Status(context.Context) (list []adminapi.Pair) {
 	if s.Peer.Kind != primacy.None {
 		add("peer", s.Peer.Addr)
 		add("confirmed", map[bool]string{true: "yes", false: "no"}[s.Confirmed])
+	}
+	if s.Resuming {
+		add("resuming", "yes")
 	}
 	if s.Peer.Limits != 0 {
 		add("limits", "The source "+describeLimits(s.Peer.Limits)+".")

@@ -81,7 +81,7 @@ func (s *sample) standbyLag() float64 {
 
 func (s *sample) fenced() bool {
 	state := s.cfg.Store.Primacy()
-	return !state.Writable() && !state.Replicating()
+	return !state.IsPrimary() && !state.Replicating()
 }
 
 func (s *sample) findings() float64 {
