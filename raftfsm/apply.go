@@ -22,13 +22,11 @@ type applier struct {
 	// onDenied is set only while this node applies requests that it proposed itself.
 	onDenied func(c *command.Call, why acl.Denial, object []byte)
 
-	level int   // apply level of the current entry
-	work  int64 // work used by the current entry so far
-	// readWork is the work spent on reads inside transactions, which run only on this node.
-	readWork int64
-	counts   struct{ commands, reads, expired, expiredFields, evicted uint64 }
-	ended    []endedWait  // waiters released by the current unit; reused
-	laps     latency.Laps // measures command latency for entries that this node proposed
+	level  int   // apply level of the current entry
+	work   int64 // work used by the current entry so far
+	counts struct{ commands, reads, expired, expiredFields, evicted uint64 }
+	ended  []endedWait  // waiters released by the current unit; reused
+	laps   latency.Laps // measures command latency for entries that this node proposed
 
 	tracker *changeTracker // nil except in a Replay
 
@@ -48,10 +46,13 @@ type applier struct {
 func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic func(c *command.Call)) *applier {
 	a := &applier{store: st, lookup: lookup, onPanic: onPanic, onCall: func(*command.Call, resp.Value, int64) {}}
 	a.cb.update = func(tx *store.Tx) {
+		if a.tracker != nil {
+			a.tracker.amendments = nil
+		}
 		a.cb.reply = a.runUnit(tx, a.cb.unit)
 		a.work += tx.Work()
 	}
-	a.cb.view = func(r *store.Reader) { a.cb.reply = a.runRead(r, a.cb.read) }
+	a.cb.view = func(r *store.Reader) { a.cb.reply = a.cb.read.Read(r, a) }
 	a.cb.prefetch = func(r *store.Reader) { r.Prefetch(a.cb.keys) }
 	return a
 }
@@ -87,16 +88,8 @@ func (a *applier) Denied(c *command.Call, why acl.Denial, object []byte) {
 // is spent, the entry's remaining requests are deferred. This rarely happens.
 const maxEntryWork = 16 << 20
 
-// Reads in transactions do not count toward maxEntryWork, because the other nodes do not run them.
-// They have a separate budget per entry, entryReadWork. Once that is spent, each further
-// transaction may use only minReadWork for its reads.
-const (
-	entryReadWork = 2 * store.MaxWork
-	minReadWork   = 200_000
-)
-
 // begin resets the applier for a new entry. level must not exceed Level.
-func (a *applier) begin(level uint64) { a.level, a.work, a.readWork = int(level), 0, 0 }
+func (a *applier) begin(level uint64) { a.level, a.work = int(level), 0 }
 
 // exhausted reports whether the entry has used up its work budget. The result is the same on all
 // nodes. The master puts the remaining requests into a later entry.
@@ -166,6 +159,7 @@ func (a *applier) applyAtomically(u *unit, timestamp int64, seed uint64) (resp.V
 // their removal is still pending, and sawExpired reports whether there were any. Hiding them is
 // safe because the timestamp is committed and no node serves reads at an earlier cluster time.
 func (a *applier) readInline(c *command.Call, timestamp int64) (reply resp.Value, sawExpired bool) {
+	a.counts.reads++
 	a.cb.read = c
 	expired := a.store.View(timestamp, c.DB, a.cb.view)
 	a.cb.read = nil
@@ -176,11 +170,6 @@ func (a *applier) takeReply() resp.Value {
 	reply := a.cb.reply
 	a.cb.reply = resp.None
 	return reply
-}
-
-func (a *applier) runRead(r *store.Reader, c *command.Call) resp.Value {
-	a.counts.reads++
-	return c.Read(r, a)
 }
 
 func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
@@ -218,23 +207,23 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 }
 
 func (a *applier) write(tx *store.Tx, c *command.Call) resp.Value {
+	return a.finish(tx, c, c.Write(tx, a))
+}
+
+// finish is called after each command that a client sent, and returns its reply.
+func (a *applier) finish(tx *store.Tx, c *command.Call, reply resp.Value) resp.Value {
 	if a.tracker != nil {
-		a.tracker.scriptMistake = false
-	}
-	reply := c.Write(tx, a)
-	if a.tracker != nil && !reply.IsError() {
-		a.tracker.succeeded(c, tx.System().Policies)
+		a.tracker.finished(tx, c, reply)
 	}
 	crashFault(c)
 	return reply
 }
 
-// exec runs a transaction atomically, unless a watched key has changed or expired. A failing
-// command does not stop the others.
+// exec runs a transaction, unless a watched key has changed or expired. As in Redis, an error such
+// as WRONGTYPE does not stop the other commands, but exceeding a limit rolls back all of them.
 //
-// The node that replies to the client has the full transaction and runs its reads between the
-// writes. The other nodes see only the writes, so neither the cost nor the outcome of a read may
-// affect tx.
+// Every node runs the reads too. They count toward the limits, so the writes never take effect
+// without the client receiving what it read.
 func (a *applier) exec(tx *store.Tx, x *unitPayload) resp.Value {
 	for i := range x.watch {
 		w := &x.watch[i]
@@ -249,31 +238,24 @@ func (a *applier) exec(tx *store.Tx, x *unitPayload) resp.Value {
 		}
 	}
 	for i := range x.queue {
-		if err := x.queue[i].Admit(&tx.Reader); err != nil {
+		if err := x.queue[i].AdmitQueued(&tx.Reader); err != nil {
 			return resp.Err(resp.ExecAborted(err))
 		}
 	}
 	a.counts.commands += uint64(len(x.queue))
-	if x.full == nil {
-		replies := make([]resp.Value, len(x.queue))
-		for i := range x.queue {
-			replies[i] = a.write(tx, &x.queue[i])
+	tx.Begin(0)
+	replies := make([]resp.Value, len(x.queue))
+	for i := range x.queue {
+		c, before := &x.queue[i], tx.Work()
+		c.NoTouch = x.local != nil && x.local.Queue[i].NoTouch
+		replies[i] = a.finish(tx, c, c.WriteQueued(tx, a))
+		if err := tx.Err(); err != nil {
+			return resp.Err(resp.ExecAborted(err))
 		}
-		return resp.Array(replies...)
-	}
-	replies := make([]resp.Value, len(x.full.Queue))
-	reader, next := tx.InlineReader(min(max(entryReadWork-a.readWork, minReadWork), store.MaxWork)), 0
-	for i := range x.full.Queue {
-		before := tx.Work() + reader.Work()
-		if c := &x.full.Queue[i]; !isLogged(c) {
-			replies[i] = a.runRead(reader, c)
-		} else {
-			replies[i] = a.write(tx, &x.queue[next])
-			next++
+		if x.local != nil {
+			a.Ran(x.local, i, tx.Work()-before)
 		}
-		a.Ran(x.full, i, tx.Work()+reader.Work()-before)
 	}
-	a.readWork += reader.Work()
 	return resp.Array(replies...)
 }
 

@@ -50,21 +50,21 @@ func appendSettings(dst []byte, s store.Settings) []byte {
 	dst = appendInt(dst, s.MaxBulkBytes)
 	dst = codec.AppendBytes(dst, s.NotifyEvents)
 	dst = appendInt(dst, s.MaxMemory)
-	dst = appendInt(dst, s.ScriptTimeLimitMilli)
+	dst = appendInt(dst, s.WorkLimitMilli)
 	dst = appendInt(dst, s.ScriptMemoryBytes)
 	return codec.AppendBytes(dst, s.Policy)
 }
 
 func (d *decoder) settings() store.Settings {
 	return store.Settings{
-		Databases:            d.db(),
-		MaxEntryBytes:        d.Int64(),
-		MaxBulkBytes:         d.Int64(),
-		NotifyEvents:         d.Text(),
-		MaxMemory:            d.Int64(),
-		ScriptTimeLimitMilli: d.Int64(),
-		ScriptMemoryBytes:    d.Int64(),
-		Policy:               d.Text(),
+		Databases:         d.db(),
+		MaxEntryBytes:     d.Int64(),
+		MaxBulkBytes:      d.Int64(),
+		NotifyEvents:      d.Text(),
+		MaxMemory:         d.Int64(),
+		WorkLimitMilli:    d.Int64(),
+		ScriptMemoryBytes: d.Int64(),
+		Policy:            d.Text(),
 	}
 }
 

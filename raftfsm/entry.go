@@ -30,7 +30,7 @@ type unitKind byte
 
 const (
 	unitCommand   unitKind = 1  // one command
-	unitExec      unitKind = 2  // a transaction without its reads
+	unitExec      unitKind = 2  // a transaction, including its reads
 	unitTick      unitKind = 3  // expired keys to remove
 	unitEstablish unitKind = 4  // the first entry of a term
 	unitMember    unitKind = 5  // a node's addresses
@@ -84,7 +84,7 @@ type establishment struct {
 type unitPayload struct {
 	watch     []command.Watched
 	queue     []command.Call
-	full      *command.Exec // the transaction including its reads; set only on the proposing node
+	local     *command.Exec // the transaction as submitted; set only on the proposing node
 	expired   []store.ExpiredKey
 	evicted   []store.EvictedKey
 	establish establishment
@@ -118,11 +118,10 @@ const maxHeaderSize = 1 + 5*binary.MaxVarintLen64 + 16 + 2*maxUserVarint
 
 // SizeOf returns the size in bytes of a log entry containing only r, for comparison with
 // max-entry-bytes. It overestimates by at most 100 bytes and costs a few nanoseconds per argument.
-// A read is not logged, so its size is that of an empty entry. Reads inside a transaction are
-// counted although the entry omits them.
+// A read outside a transaction is not logged, so its size is that of an empty entry.
 func SizeOf(r *command.Request) int { return maxHeaderSize + len(r.User) + unitSize(r) }
 
-// unitSize returns the encoded size of r, or 0 for a read. Reads inside a transaction are counted.
+// unitSize returns the encoded size of r, or 0 for a read.
 func unitSize(r *command.Request) int {
 	switch {
 	case r.Exec != nil:
@@ -146,18 +145,6 @@ func callSize(c *command.Call) int {
 		size += codec.BytesLen(len(a))
 	}
 	return size
-}
-
-// isLogged reports whether a queued command of a transaction is written to the log.
-func isLogged(q *command.Call) bool { return q.Spec.Do.Route != command.RouteRead }
-
-func countLogged(x *command.Exec) (n int) {
-	for i := range x.Queue {
-		if isLogged(&x.Queue[i]) {
-			n++
-		}
-	}
-	return n
 }
 
 func execSize(x *command.Exec) int {
@@ -198,11 +185,9 @@ func appendRequest(dst []byte, r *command.Request, h *entryHeader) []byte {
 	}
 	dst = append(dst, byte(unitExec))
 	dst = appendWatch(dst, r.Exec.Watch)
-	dst = binary.AppendUvarint(dst, uint64(countLogged(r.Exec)))
+	dst = binary.AppendUvarint(dst, uint64(len(r.Exec.Queue)))
 	for i := range r.Exec.Queue {
-		if q := &r.Exec.Queue[i]; isLogged(q) {
-			dst = appendCall(dst, q, h)
-		}
+		dst = appendCall(dst, &r.Exec.Queue[i], h)
 	}
 	return dst
 }
@@ -399,14 +384,14 @@ func (x *entryDecoder) readUsers(d *decoder) {
 
 // allowed reports whether the unit is valid in an entry with the given apply level.
 func (u *unit) allowed(level uint64) bool {
-	invalid := func(c command.Call) bool { return !c.Spec.Do.Logged() || c.Spec.Level > int(level) }
+	tooNew := func(c command.Call) bool { return c.Spec.Level > int(level) }
 	switch u.kind {
 	case unitWait:
-		return !invalid(u.cmd) && u.cmd.MayBecomeWaiter()
+		return u.cmd.Spec.Do.Logged() && !tooNew(u.cmd) && u.cmd.MayBecomeWaiter()
 	case unitCommand:
-		return !invalid(u.cmd)
+		return u.cmd.Spec.Do.Logged() && !tooNew(u.cmd)
 	case unitExec:
-		return !slices.ContainsFunc(u.queue, invalid)
+		return !slices.ContainsFunc(u.queue, tooNew)
 	default:
 		return true
 	}

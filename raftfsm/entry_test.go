@@ -57,7 +57,7 @@ func sampleEntry() []byte {
 	data = appendMember(append(data, byte(unitMember)), store.Member{ID: "n1", DataPort: 6379, SentinelPort: -1, Level: 1})
 	data = appendSettings(append(data, byte(unitSettings)), store.Settings{
 		MaxBulkBytes: 512 << 20, NotifyEvents: "K", MaxMemory: 1 << 40, Policy: "allkeys-lru",
-		ScriptTimeLimitMilli: 60_000, ScriptMemoryBytes: 1 << 30,
+		WorkLimitMilli: 60_000, ScriptMemoryBytes: 1 << 30,
 	})
 	data = append(data, byte(unitLevel))
 	data = appendWait(data, unitEndWaits, store.WaitID{Process: 1 << 63})

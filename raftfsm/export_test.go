@@ -184,12 +184,6 @@ func LevelOf(entry []byte) uint64 {
 	return level
 }
 
-// ExecEntry encodes an entry with a transaction of one command, even if the command is a read.
-func ExecEntry(c command.Call) []byte {
-	h := entryHeader{level: 1, timestamp: 1}
-	return appendCall(append(appendHeader(nil, h, 1), byte(unitExec), 0, 1), &c, &h)
-}
-
 // Export verifies the snapshot in r and writes its keys to w as an append-only file that Redis can
 // load. The output is complete only if Export returns nil.
 func Export(w io.Writer, r io.Reader) error {

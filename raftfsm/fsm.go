@@ -62,6 +62,19 @@ type Waits interface {
 	Lost()
 }
 
+// Busy is told when the FSM executes requests that may hold the store's lock for as long as
+// work-limit allows: those of a log entry, or an expensive read. The two may overlap, so its methods
+// must be safe for concurrent use.
+type Busy interface {
+	Begin()
+	End()
+}
+
+type neverBusy struct{}
+
+func (neverBusy) Begin() {}
+func (neverBusy) End()   {}
+
 // Config configures an FSM. Store, Lookup, Clock and Log are required.
 type Config struct {
 	Store  *store.Store
@@ -94,6 +107,7 @@ type Config struct {
 	Clocks      func() Clocks
 	Checkpoints Checkpoints
 	Guard       Guard // may be nil
+	Busy        Busy  // may be nil
 }
 
 // FSM is the state machine. Raft calls Apply, Snapshot and Restore on one goroutine. All other
@@ -133,6 +147,9 @@ var _ raft.FSM = (*FSM)(nil)
 func New(cfg Config) *FSM {
 	if cfg.Guard == nil {
 		cfg.Guard = noGuard{}
+	}
+	if cfg.Busy == nil {
+		cfg.Busy = neverBusy{}
 	}
 	f := &FSM{
 		cfg:       cfg,
@@ -191,7 +208,9 @@ func (f *FSM) Apply(l *raft.Log) any {
 	f.applying.Store(l.Index)
 	u := Update{Index: l.Index, Term: l.Term}
 	f.applier.begin(head.level)
+	f.cfg.Busy.Begin()
 	f.run(&head, units, p, &u)
+	f.cfg.Busy.End()
 	f.decoder.release()
 	f.checkpoint(f.applied.index.Load(), l.Index)
 	f.time.applied(f.timestamp)
@@ -215,12 +234,12 @@ func (f *FSM) run(h *entryHeader, units []unit, p *proposal, u *Update) {
 		f.cfg.Store.Update(f.timestamp, h.seed, func(*store.Tx) {})
 	}
 	next := 0
-	step := func(full *command.Exec) resp.Value {
+	step := func(local *command.Exec) resp.Value {
 		if next%prefetchUnits == 0 {
 			f.applier.prefetch(units[next:min(next+prefetchUnits, len(units))], f.timestamp)
 		}
-		if full != nil {
-			units[next].full = full
+		if local != nil {
+			units[next].local = local
 		}
 		f.cfg.Guard.Executing(next)
 		reply := f.step(&units[next], h.seed+uint64(next), u)
@@ -246,7 +265,7 @@ func (f *FSM) run(h *entryHeader, units []unit, p *proposal, u *Update) {
 
 // deliver applies and completes the requests of one part. If the entry's work budget runs out, it
 // truncates the part to the requests that were applied.
-func (f *FSM) deliver(p *proposal, t *part, step func(full *command.Exec) resp.Value) {
+func (f *FSM) deliver(p *proposal, t *part, step func(local *command.Exec) resp.Value) {
 	f.cur.origin, f.applier.onDenied = t.batch.Origin, f.onDenied
 	for i := t.from; i < t.to; i++ {
 		if f.applier.exhausted() {
@@ -435,6 +454,8 @@ func (f *FSM) View(db int, fn func(r *store.Reader)) []store.ExpiredKey {
 	}
 	f.reads.expensive.Lock()
 	defer f.reads.expensive.Unlock()
+	f.cfg.Busy.Begin()
+	defer f.cfg.Busy.End()
 	return f.cfg.Store.View(f.time.now(), db, fn)
 }
 

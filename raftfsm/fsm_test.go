@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
@@ -62,14 +63,14 @@ func TestSameLogGivesSameDigest(t *testing.T) {
 }
 
 // A panicking command is rolled back and returns an internal error without affecting other
-// commands.
+// requests. In a transaction, it rolls back all commands.
 func TestPanicIsContained(t *testing.T) {
 	r := newMaster(t)
 	internal := "-ERR internal error\r\n"
 	wantOutcomes(t, r.submit(set("k", "before"), req(raftfsm.SpecBoom, "k"), get("k"), req(raftfsm.SpecBad, "k"), incr("n")),
 		ok, internal, "$6\r\nbefore\r\n", internal, ":1\r\n")
-	wantOutcomes(t, r.submit(transaction(nil, set("k", "in exec"), req(raftfsm.SpecBoom, "k"), get("k"))),
-		"*3\r\n"+ok+internal+"$7\r\nin exec\r\n")
+	wantOutcomes(t, r.submit(transaction(nil, set("k", "in exec"), req(raftfsm.SpecBoom, "k"), get("k")), get("k")),
+		aborted(resp.ErrInternal), "$6\r\nbefore\r\n")
 	if got := r.fsm.Stats().Panics; got != 3 {
 		t.Fatalf("%d panics counted, want 3", got)
 	}

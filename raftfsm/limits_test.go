@@ -20,7 +20,7 @@ func TestExpensiveReadsRunOneAtATime(t *testing.T) {
 	for range 50 {
 		all.Go(func() {
 			r.fsm.View(0, func(r *store.Reader) {
-				if r.Spend(store.MaxWork / 2); r.Left() < 0 {
+				if r.Spend(50 * store.WorkPerMilli); r.Left() < 0 {
 					return
 				}
 				now := running.Add(1)

@@ -81,7 +81,9 @@ type changeTracker struct {
 	scratch  *store.Store // for trial runs; empty between them
 	// scriptMistake is set if the current top-level command is, or has called, a mistake.
 	scriptMistake bool
-	repair        *Repair // set while keys are being written to a running cluster
+	// amendments holds the previous pastKey.amended of the keys that the current unit has amended.
+	amendments map[*pastKey]*store.Record
+	repair     *Repair // set while keys are being written to a running cluster
 }
 
 func newChangeTracker(view *store.Frozen, opts ReplayOptions, now func() int64) *changeTracker {
@@ -272,10 +274,34 @@ func (t *changeTracker) harmless(c *command.Call, k *pastKey, flags command.KeyF
 		case !slices.ContainsFunc(tx.Events()[first:], isWrite):
 			ok = !wrote // a SETNX that succeeded only because of the mistake has replaced the key
 		case !shortened(before.ExpireTime, e.ExpireTime()) && t.preserves(before.Value, e.Value(), flags):
-			ok, k.amended = true, &store.Record{DB: k.DB, Key: k.Key, Value: e.Value(), ExpireTime: e.ExpireTime(), Version: k.Version}
+			ok = true
+			t.amend(k, &store.Record{DB: k.DB, Key: k.Key, Value: e.Value(), ExpireTime: e.ExpireTime(), Version: k.Version})
 		}
 	})
 	return ok
+}
+
+func (t *changeTracker) amend(k *pastKey, rec *store.Record) {
+	if t.amendments == nil {
+		t.amendments = map[*pastKey]*store.Record{}
+	}
+	if _, known := t.amendments[k]; !known {
+		t.amendments[k] = k.amended
+	}
+	k.amended = rec
+}
+
+// finished is called after each top-level command. If the request was rolled back, so are its
+// additions to the keys, but the keys that it tried to remove stay withheld.
+func (t *changeTracker) finished(tx *store.Tx, c *command.Call, reply resp.Value) {
+	if t.scriptMistake = false; !reply.IsError() {
+		t.succeeded(c, tx.System().Policies)
+	}
+	if tx.Err() != nil {
+		for k, before := range t.amendments {
+			k.amended = before
+		}
+	}
 }
 
 // shortened reports whether the second expire time is earlier than the first. 0 means never.

@@ -23,7 +23,7 @@ import (
 // wall is the start time of the fake clock, in ms.
 const wall = 1_700_000_000_000
 
-var settings = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20, ScriptTimeLimitMilli: 21}
+var settings = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20, WorkLimitMilli: 105}
 
 // rig combines an FSM, a Proposer and a single-node loopback Raft.
 type rig struct {

@@ -50,7 +50,7 @@ func TestRunawayScriptsAreRolledBack(t *testing.T) {
 	for name, text := range hostile {
 		t.Run(name, func(t *testing.T) {
 			b := r.submit(newRequest(t, table, "eval", "redis.call('set', 'left', 'behind') "+text, "0"))
-			if got := resp.Error(b.Requests[0].Reply.Bytes()); got != resp.ErrScriptWork && got != resp.ErrScriptMemory {
+			if got := resp.Error(b.Requests[0].Reply.Bytes()); got != resp.ErrWork && got != resp.ErrScriptMemory {
 				t.Errorf("the script returned %.100s", got)
 			}
 			if r.value("left") != null || r.value("n") != "1" {
@@ -92,17 +92,6 @@ func TestLibrariesWithLongNamesAreInSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantOutcomes(t, r.submit(newRequest(t, table, "fcall", strings.Repeat("F", 100_000), "0")), ":3\r\n")
-}
-
-// A script in a transaction counts as one command: if it is aborted, the other commands still take
-// effect.
-func TestScriptsInTransactions(t *testing.T) {
-	table := dataTable(t)
-	r := newMasterWithTable(t, table)
-	b := r.submit(transaction(nil, newRequest(t, table, "set", "a", "1"), newRequest(t, table, "eval", "redis.call('incr','a') while true do end", "0"),
-		newRequest(t, table, "incr", "a"), newRequest(t, table, "eval_ro", "return redis.call('get', 'a')", "0")))
-	wantOutcomes(t, b, "*4\r\n"+ok+"-"+string(resp.ErrScriptWork)+"\r\n:2\r\n$1\r\n2\r\n")
-	r.replay(table)
 }
 
 // While memory is low, scripts cannot add data on any node, unless they have already written or

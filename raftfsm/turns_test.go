@@ -21,7 +21,7 @@ const endlessScript = "redis.call('get', 'k') while true do end"
 func newWithShortScripts(t *testing.T, table *command.Table) *rig {
 	t.Helper()
 	r := newFSMWithTable(t, table)
-	r.run(func(c *raftfsm.ProposerConfig) { c.Settings.ScriptTimeLimitMilli = 20 })
+	r.run(func(c *raftfsm.ProposerConfig) { c.Settings.WorkLimitMilli = 20 })
 	r.establish(1)
 	return r
 }
@@ -92,8 +92,8 @@ func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 // throttleSwitch is a script monitor that throttles all scripts while it is set.
 type throttleSwitch struct{ atomic.Bool }
 
-func (*throttleSwitch) ScriptStarted() time.Duration   { return 0 }
-func (*throttleSwitch) ScriptEnded(command.ScriptRun)  {}
+func (*throttleSwitch) Now() time.Duration             { return 0 }
+func (*throttleSwitch) Aborted(command.Abort)          {}
 func (s *throttleSwitch) Throttled(*command.Call) bool { return s.Load() }
 
 // When a script is aborted, queued and later calls to it are rejected along with the rest of their
@@ -102,7 +102,7 @@ func TestThrottledScriptsLeaveTheQueue(t *testing.T) {
 	testkit.SkipIfRace(t)
 	table := dataTable(t)
 	var aborted throttleSwitch
-	table.MonitorScripts(&aborted)
+	table.SetMonitor(&aborted)
 	r := newWithShortScripts(t, table)
 	eval, incr := newRequest(t, table, "eval", endlessScript, "0"), newRequest(t, table, "incr", "n")
 	var retry, other *command.Batch

@@ -78,7 +78,7 @@ func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all
 
 // serveWork is the work after which the remaining waiters of a unit get as little data as possible.
 // Reading a stream does not consume it, so the amount of data alone would not bound their work.
-const serveWork = store.MaxWork / 4
+const serveWork = 25 * store.WorkPerMilli
 
 // serveWaiter runs and releases a waiter whose key is ready.
 func (a *applier) serveWaiter(tx *store.Tx, w *store.Waiter, key string, least bool) {

@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/store"
 )
 
 // tooMuch is the reply to a command or transaction that exceeds the work limit.
@@ -68,93 +67,84 @@ func (r *rig) replay(table *command.Table) *rig {
 	return other
 }
 
-// Reads in a transaction see the preceding writes and have no side effects: they hide an expired
-// key without removing it, and neither their cost nor a panic affects later writes. Replicas do not
-// run them (P6).
-func TestReadsInTransactionsHaveNoSideEffects(t *testing.T) {
+// Reads in a transaction see the preceding writes. All nodes run them, and so remove the same
+// expired keys (P6).
+func TestReadsInTransactionsRunOnAllNodes(t *testing.T) {
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)
 	end := r.fsm.Now() + 1000
 	r.submit(requestWithNumber(t, table, "set expiring v pxat", end))
-	before := r.replay(table).fsm.Digest()
 	r.clock.Advance(2 * 1e9)
 
 	reads := calls(t, table, "get expiring", "exists expiring", "get a", "randomkey", "keys *", "getrange a 0 x")
 	b := r.submit(transaction(nil, slices.Concat(calls(t, table, "set a 1"), reads, calls(t, table, "incr a"), reads[2:3])...))
 	wantOutcomes(t, b, "*9\r\n"+ok+null+":0\r\n$1\r\n1\r\n$1\r\na\r\n*1\r\n$1\r\na\r\n-ERR value is not an integer or out of range\r\n:2\r\n$1\r\n2\r\n")
-	r.fsm.View(0, func(rd *store.Reader) {
-		if rd.Len() != 2 {
-			t.Errorf("%d keys: a read removed an expired key", rd.Len())
-		}
-	})
-	eventually(t, "the reads are counted", func() bool { return r.fsm.Stats().Reads == 7 })
-	if n := r.fsm.Stats().Expired; n != 0 {
-		t.Errorf("%d keys expired", n)
-	}
-	other := r.replay(table)
-	if other.fsm.Digest() == before || other.fsm.Stats().Reads != 0 {
-		t.Errorf("the replica executed %d reads", other.fsm.Stats().Reads)
+	if n := r.replay(table).fsm.Stats().Expired; n != 1 {
+		t.Errorf("%d keys expired on the replica", n)
 	}
 }
 
-func TestReadsDoNotChangeTransactionEffect(t *testing.T) {
-	table := dataTable(t)
-	with, without := newMasterWithTable(t, table), newMasterWithTable(t, table)
-	writes := calls(t, table, "set a 1", "append a 2", "incr a", "del b")
-	costly := calls(t, table, "keys *", "mget a b c", "randomkey")
-	var mixed []command.Request
-	for _, w := range writes {
-		mixed = append(append(mixed, w), costly...)
-	}
-	for range 3 {
-		with.submit(transaction(nil, mixed...))
-		without.submit(transaction(nil, writes...))
-	}
-	if with.fsm.Digest() != without.fsm.Digest() {
-		t.Error("reads changed the state")
-	}
-	if a, b := with.loop.Log(), without.loop.Log(); len(a[3].Data) != len(b[3].Data) {
-		t.Errorf("an entry has %d bytes with reads and %d without", len(a[3].Data), len(b[3].Data))
-	}
-}
+// aborted returns the reply to a transaction that was rolled back for the given reason.
+func aborted(reason error) string { return "-" + string(resp.ExecAborted(reason)) + "\r\n" }
 
-func TestReadPanicDoesNotAffectLaterWrites(t *testing.T) {
+func TestReadPanicRollsBackTheTransaction(t *testing.T) {
 	r := newMaster(t)
-	b := r.submit(transaction(nil, set("a", "1"), req(raftfsm.SpecBad), incr("a")))
-	wantOutcomes(t, b, "*3\r\n"+ok+"-"+string(resp.ErrInternal)+"\r\n:2\r\n")
+	b := r.submit(transaction(nil, set("a", "1"), req(raftfsm.SpecBad), incr("a")), incr("a"))
+	wantOutcomes(t, b, aborted(resp.ErrInternal), ":1\r\n")
 }
 
-// All nodes enforce the same work limit on a transaction. The command that exceeds the limit is
-// rolled back, earlier ones take effect, and later ones are not attempted (P7).
-func TestTransactionWorkIsLimited(t *testing.T) {
+// P5: a failure that Redis would not have rolls back the whole transaction, on all nodes.
+func TestLimitsRollBackTheTransaction(t *testing.T) {
+	table := dataTable(t)
+	repeat := func(n int, line string) []command.Request {
+		return slices.Repeat(calls(t, table, line), n)
+	}
+	eval := func(name, text string) []command.Request {
+		return []command.Request{newRequest(t, table, name, text, "0")}
+	}
+	tooLong := fmt.Sprintf("setrange k %d xx", maxOffset)
+	for name, c := range map[string]struct {
+		queue  []command.Request
+		reason resp.Error
+	}{
+		"many writes":        {repeat(6, fmt.Sprintf("setrange k %d x", maxOffset)), resp.ErrWork},
+		"many arguments":     {repeat(1, "mset"+strings.Repeat(" k v", 110_000)), resp.ErrWork},
+		"many reads":         {append(repeat(1, "setrange k 3000000 x"), repeat(1000, "bitcount k")...), resp.ErrWork},
+		"a script":           {eval("eval", "redis.call('incr', 'n') while true do end"), resp.ErrWork},
+		"a read-only script": {eval("eval_ro", "while true do end"), resp.ErrWork},
+		"script memory":      {eval("eval", "return ('x'):rep(7e7)"), resp.ErrScriptMemory},
+		"value size":         {repeat(1, tooLong), resp.ErrTooBig},
+		"value size, caught": {eval("eval", fmt.Sprintf("redis.pcall('setrange', 'k', %d, 'xx')", maxOffset)), resp.ErrTooBig},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newMasterWithTable(t, table)
+			r.submit(calls(t, table, "set n 1", "rpush list a b", "set old 1")...)
+			before := calls(t, table, "incr n", "lpop list", "del old", "set new 1", "flushall", "set n 5")
+			b := r.submit(append([]command.Request{transaction(nil, slices.Concat(before, c.queue, repeat(1, "set last 1"))...)},
+				calls(t, table, "incr n", "llen list", "exists old", "exists new last k")...)...)
+			wantOutcomes(t, b, aborted(c.reason), ":2\r\n", ":2\r\n", ":1\r\n", ":0\r\n")
+			r.replay(table)
+		})
+	}
+}
+
+// Errors that Redis has too do not stop a transaction, even if they look like a limit.
+func TestRedisErrorsDoNotRollBackTheTransaction(t *testing.T) {
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)
-	lines := []string{"set a 1"}
-	want := "*8\r\n" + ok
-	for i := range 6 {
-		lines = append(lines, fmt.Sprintf("setrange k%d %d x", i, maxOffset))
-		if i < 3 {
-			want += fmt.Sprintf(":%d\r\n", maxOffset+1)
-		} else {
-			want += tooMuch
-		}
-	}
-	b := r.submit(transaction(nil, calls(t, table, append(lines, "set b 1")...)...))
-	wantOutcomes(t, b, want+tooMuch)
-	if r.value("a") != "1" || r.value("b") != null || r.value("k3") != null {
-		t.Error("the state does not match the replies")
-	}
+	queue := append(calls(t, table, "set a 1", "lpop a", "setrange a 536870912 x", "incr a"),
+		newRequest(t, table, "eval", "return redis.error_reply(ARGV[1])", "0", string(resp.ErrWork)))
+	wantOutcomes(t, r.submit(transaction(nil, queue...)),
+		"*5\r\n"+ok+"-"+string(resp.ErrWrongType)+"\r\n-"+string(resp.ErrTooBig)+"\r\n:2\r\n"+tooMuch)
 	r.replay(table)
 }
 
-// A command with too many keys is rejected before it runs, and so are later writes in the same
-// transaction (P7).
+// A command with too many keys is rejected before it runs (P7).
 func TestCommandWorkIsLimited(t *testing.T) {
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)
-	pairs := strings.Repeat(" k v", store.MaxWork/store.KeyWork+1)
-	b := r.submit(transaction(nil, calls(t, table, "set k 1", "mset"+pairs, "set b 1")...), call(t, table, "msetnx"+pairs), call(t, table, "get k"))
-	wantOutcomes(t, b, "*3\r\n"+ok+tooMuch+tooMuch, tooMuch, "$1\r\n1\r\n")
+	b := r.submit(call(t, table, "mset"+strings.Repeat(" k v", 110_000)), call(t, table, "get k"))
+	wantOutcomes(t, b, tooMuch, null)
 	r.replay(table)
 }
 
@@ -169,78 +159,10 @@ func TestShortButSlowCommandsCountAsWork(t *testing.T) {
 	} {
 		r := newMasterWithTable(t, table)
 		var all []command.Request
-		for range 2000 {
+		for range 1000 {
 			all = append(all, calls(t, table, lines...)...)
 		}
-		b := r.submit(transaction(nil, all...))
-		rejected := 0
-		for _, v := range b.Requests[0].Reply.Elems() {
-			if wire(v) == tooMuch {
-				rejected++
-			}
-		}
-		if rejected < len(all)/2 {
-			t.Errorf("%q: only %d of %d were rejected", lines, rejected, len(all))
-		}
-	}
-}
-
-// All transactions in an entry share one work limit for their reads, but cheap reads are never
-// rejected (P7).
-func TestReadWorkPerEntryIsLimited(t *testing.T) {
-	testkit.SkipIfRace(t)
-	table := dataTable(t)
-	r := newMasterWithTable(t, table)
-	r.submit(call(t, table, "setrange large 30000000 x"), call(t, table, "set small 1"))
-	var requests []command.Request
-	for range 20 {
-		requests = append(requests, transaction(nil, calls(t, table, "incr n", "get small", "bitcount large")...))
-	}
-	counted := 0
-	for _, q := range r.submit(requests...).Requests {
-		replies := q.Reply.Elems()
-		if replies[0].IsError() || replies[1].IsError() {
-			t.Fatalf("EXEC returned %.200s", wire(q.Reply))
-		}
-		if !replies[2].IsError() {
-			counted++
-		}
-	}
-	if counted < 2 || counted > 7 {
-		t.Errorf("one entry read 30 MB %d times", counted)
-	}
-}
-
-// A transaction has separate work limits for its reads and its writes (P7).
-func TestReadWorkPerTransactionIsLimited(t *testing.T) {
-	testkit.SkipIfRace(t)
-	table := dataTable(t)
-	r := newMasterWithTable(t, table)
-	const keys = 30_000
-	lines := make([]string, 0, keys)
-	for i := range keys {
-		lines = append(lines, fmt.Sprintf("set key:%d v", i))
-	}
-	r.submit(calls(t, table, lines...)...)
-	limit := store.MaxWork / (keys * store.LookupWork) / 2
-	queue := calls(t, table, "set a 1")
-	for range 2 * limit {
-		queue = append(queue, call(t, table, "keys *"))
-	}
-	reply := r.submit(transaction(nil, append(queue, calls(t, table, "set b 1")...)...)).Requests[0].Reply.Elems()
-	replied := 0
-	for _, v := range reply[1 : 2*limit+1] {
-		if !v.IsError() && len(v.Elems()) == keys+1 {
-			replied++
-		} else if wire(v) != tooMuch {
-			t.Fatalf("KEYS returned %.60s", wire(v))
-		}
-	}
-	if replied == 0 || replied > limit {
-		t.Errorf("%d of %d KEYS commands succeeded", replied, 2*limit)
-	}
-	if wire(reply[2*limit+1]) != ok || r.value("b") != "1" {
-		t.Error("the cost of the reads prevented a write")
+		wantOutcomes(t, r.submit(transaction(nil, all...)), aborted(resp.ErrWork))
 	}
 }
 
@@ -318,10 +240,7 @@ func TestDeferredRequestsAreRejectedOnLeadershipLoss(t *testing.T) {
 }
 
 func TestEntryContainingReadIsRejected(t *testing.T) {
-	for _, entry := range [][]byte{raftfsm.Entry(1, 1, get("k")), raftfsm.ExecEntry(get("k").Call)} {
-		r := newFSM(t)
-		if r.apply(1, entry) == nil {
-			t.Error("a read was applied")
-		}
+	if newFSM(t).apply(1, raftfsm.Entry(1, 1, get("k"))) == nil {
+		t.Error("a read was applied")
 	}
 }

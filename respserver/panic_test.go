@@ -50,7 +50,7 @@ func TestReadsThatPanicAreAnswered(t *testing.T) {
 	p.send("MULTI", "GET k", "FAULTY k", "EXEC")
 	p.wantAll("OK", "QUEUED", "QUEUED", "[w "+internal+"]")
 	p.send("MULTI", "SET k x", "FAULTY k", "GET k", "EXEC")
-	p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "[OK "+internal+" x]")
+	p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "!EXECABORT Transaction discarded because of: internal error")
 	for i := range 11 {
 		line := "MSET"
 		for n := range 100 {
@@ -59,7 +59,7 @@ func TestReadsThatPanicAreAnswered(t *testing.T) {
 		p.want(line, "OK")
 	}
 	p.want("FAULTYALL", internal)
-	p.want("GET k", "x")
+	p.want("GET k", "w")
 	if text := log.String(); strings.Count(text, "panic_test.go:") != 5 {
 		t.Errorf("want five logged panics, got: %s", text)
 	}

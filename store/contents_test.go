@@ -319,7 +319,7 @@ func TestExpiredFieldsAreFilteredOnce(t *testing.T) {
 			if e := r.Find([]byte("k")); e != nil {
 				left = e.Value().Len()
 			}
-			work = store.MaxWork - r.Left()
+			work = r.Work()
 		})
 		return left, work
 	}

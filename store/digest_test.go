@@ -69,7 +69,7 @@ func TestDigestCoversAllState(t *testing.T) {
 		"operations":    func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Ops++ },
 		"databases":     func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Settings.Databases++ },
 		"entry size":    func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Settings.MaxEntryBytes++ },
-		"script time":   func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Settings.ScriptTimeLimitMilli++ },
+		"script time":   func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Settings.WorkLimitMilli++ },
 		"script memory": func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Settings.ScriptMemoryBytes++ },
 		"bulk size":     func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Settings.MaxBulkBytes++ },
 		"apply level":   func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Level = 2 },

@@ -1,93 +1,77 @@
 package store
 
-// Meter counts the work of a request, which is a command or a transaction. Work depends only on the
-// state and the arguments, so it is the same on every node. Its unit is a nominal nanosecond.
-// Allocating a byte costs about one unit, so a limit on work also limits memory.
-//
-// The commands of a request share a limit of MaxWork. The request's scripts share a separate limit,
-// and each command that a script calls is again limited to MaxWork.
+import (
+	"cmp"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+)
+
+// Meter counts the work of a request, which is a command, a script or a transaction, against
+// work-limit. Work depends only on the state and the arguments, so it is the same on every node.
+// Its unit is a nominal nanosecond. Allocating a byte costs about one unit, so a limit on work also
+// limits memory.
 type Meter struct {
 	work    int64 // total work charged so far
-	limit   int64 // total work at which the running command must stop
-	outer   int64 // total work at which the request or running script must stop
-	started int64 // total work when the script's current command started
+	limit   int64 // total work at which the request must stop
+	aborted error // see Abort
 	trial   bool  // the request runs with the reduced limit of Store.TryView
 	scripts struct {
-		work    int64 // work done by finished scripts
-		replies int64 // size of their replies in bytes
+		replies int64 // size in bytes of the replies of finished scripts
 		running bool
 	}
 }
-
-func newMeter(limit int64) Meter { return Meter{limit: limit, outer: limit} }
 
 // Spend charges the given amount of work. Call it before doing the work, and stop if Left is
 // negative afterward.
 func (m *Meter) Spend(work int64) { m.work += work }
 
-// SpendTime is like Spend, but for work that allocates nothing. Within a script, such work counts
-// toward the script's limit but not toward the current command's limit. A script can therefore scan
-// a database of any size if its time limit allows.
-func (m *Meter) SpendTime(work int64) {
-	m.work += work
-	m.limit = min(m.limit+work, m.outer)
-}
-
-// Left returns the remaining work budget of the running command or script.
+// Left returns the request's remaining work budget. It is negative if the request must stop.
 func (m *Meter) Left() int64 { return m.limit - m.work }
 
 // Work returns the work that the request has done so far. It excludes charges beyond the limit,
 // because that work was never done.
-func (m *Meter) Work() int64 { return min(m.work, m.outer) }
+func (m *Meter) Work() int64 { return min(m.work, m.limit) }
+
+// Extend raises the request's limit by the given amount of work.
+func (m *Meter) Extend(work int64) { m.limit += work }
+
+// Abort stops the request because of a failure that Redis would not have, such as a limit other
+// than work-limit. Left is negative from then on. Only the first reason is kept.
+func (m *Meter) Abort(reason error) {
+	m.aborted, m.limit = cmp.Or(m.aborted, reason), m.Work()
+	m.work = m.limit + 1
+}
+
+// Err returns nil if the request may continue. Otherwise the whole request must be rolled back, and
+// Err returns the reason given to Abort, or resp.ErrWork.
+func (m *Meter) Err() error {
+	if m.Left() >= 0 {
+		return nil
+	}
+	return cmp.Or[error](m.aborted, resp.ErrWork)
+}
 
 // IsTrial reports whether the request runs with a reduced limit. A trial that exceeds the limit is
 // retried with the full one. See Store.TryView.
 func (m *Meter) IsTrial() bool { return m.trial }
 
-// RunScript calls run with a work budget of limit minus the work already done by the request's
-// earlier scripts. The script's work is not charged to the request's other commands. The run
-// function receives the size in bytes of the earlier scripts' replies and returns the size of its
-// own reply.
-func (m *Meter) RunScript(limit int64, run func(earlierReplies int64) (reply int64)) {
-	left, start := m.Left(), m.work
-	m.outer = start + limit - m.scripts.work
-	m.limit, m.scripts.running = m.outer, true
-	defer func() {
-		m.scripts.running = false
-		m.work = m.Work()
-		m.scripts.work += m.work - start
-		m.outer = m.work + left
-		m.limit = m.outer
-	}()
+// RunScript calls run, which receives the size in bytes of the replies of the request's earlier
+// scripts and returns the size of its own reply.
+func (m *Meter) RunScript(run func(earlierReplies int64) (reply int64)) {
+	m.scripts.running = true
+	defer func() { m.scripts.running = false }()
 	m.scripts.replies += run(m.scripts.replies)
 }
 
 // InScript reports whether the running command was called by a script.
 func (m *Meter) InScript() bool { return m.scripts.running }
 
-// BeginCommand marks the start of a command called by a script. The command is limited to MaxWork
-// until EndCommand is called.
-func (m *Meter) BeginCommand() {
-	m.started, m.limit = m.work, min(m.outer, m.work+MaxWork)
-}
-
-// EndCommand reports whether the command exceeded MaxWork before reaching the script's limit.
-func (m *Meter) EndCommand() (exceeded bool) {
-	exceeded = m.work > m.limit && m.limit < m.outer
-	if exceeded {
-		m.work = m.limit
-	}
-	m.limit = m.outer
-	return exceeded
-}
-
 // Work limits and costs. See Meter.
 const (
 	// trialWork is the limit within TryView.
 	trialWork = 2 << 20
-	// MaxWork is the limit for one command or transaction. It allows writing about 100 MiB or
-	// 100,000 keys.
-	MaxWork = 100 << 20
+	// WorkPerMilli is the work in one nominal millisecond, the unit of work-limit.
+	WorkPerMilli = 1_000_000
 	// KeyWork is the cost of setting a key, and LookupWork the cost of looking one up.
 	KeyWork    = 1000
 	LookupWork = 100
@@ -110,11 +94,4 @@ const (
 // expiryWork returns the cost of removing the expired fields from a hash.
 func expiryWork(before, after Value) int64 {
 	return min(fieldWork*int64(before.elements), expiredFieldWork*int64(before.elements-after.elements))
-}
-
-// InlineReader returns a Reader that sees the changes made so far and is valid as long as tx is.
-// The Reader has no effect on tx: it does not remove expired keys, its random numbers are local to
-// this node, and its work is metered separately against the given limit.
-func (tx *Tx) InlineReader(limit int64) *Reader {
-	return &Reader{Meter: newMeter(limit), store: tx.store, now: tx.now, db: tx.db}
 }

@@ -49,7 +49,7 @@ func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 				return e.position()
 			}
 			seen, last = seen+1, e.position()
-			r.SpendTime(scanWork)
+			r.Spend(scanWork)
 			if e := r.live(e); e != nil {
 				fn(e)
 			}

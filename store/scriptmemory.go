@@ -36,6 +36,7 @@ type heldMemory struct {
 	values map[entry]heldValue
 	// changes is the number of changes that SpendChanges has charged to the nested command.
 	changes int64
+	started int64 // the request's work when the nested command began
 }
 
 // heldValue divides the size of an entry's current value into an owned and a shared part.
@@ -84,7 +85,7 @@ func (tx *Tx) holdChanged(e entry, v Value) {
 		if known, ok := tx.held.values[e]; ok {
 			shared = known.shared
 		}
-		copied := tx.work - tx.started
+		copied := tx.work - tx.held.started
 		if v.typ == TypeList && v.elements != old.elements && copied < listEndWork {
 			copied = 0 // pushes and pops keep rewriting the same blocks
 		} else {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store/ownerpath"
 	"github.com/holdfast/holdfast/store/session"
 )
@@ -41,7 +42,7 @@ type keyWrite struct {
 const (
 	// maxOwnerWork limits the work of reading one value's owner. A write that exceeds it fails;
 	// otherwise a visitor could hide a session by inflating it.
-	maxOwnerWork = MaxWork / 2
+	maxOwnerWork = 50 << 20
 
 	sessionLookupWork = 1500
 	sessionNameWork   = 3              // per byte of a key name, for its ID
@@ -241,7 +242,7 @@ func (x *sessionRules) evaluate(w *keyWrite) (began bool) {
 func (x *sessionRules) readWritten(t *session.Table, e entry) valueOwner {
 	v := x.readOwner(t, e)
 	if v.work > maxOwnerWork && x.enforcing() {
-		x.tx.work += MaxWork
+		x.tx.Abort(resp.ErrSessionValue)
 	}
 	if v.kind == ownerpath.Unreadable {
 		x.save()

@@ -5,7 +5,7 @@
 //
 // A keyspace is a sharded hash table. Keys are ordered by a keyed hash, so a SCAN cursor is valid
 // on every node regardless of earlier inserts and removals. A Tx retains what it overwrites until
-// the next command begins, so that a command can be undone. A Frozen view shares the keyspaces with
+// the next request begins, so that a request can be undone. A Frozen view shares the keyspaces with
 // the store, which saves a key for the view before the key's first change after the freeze.
 //
 // Keys and small values are stored in slabs outside the Go heap. They leave the store only as
@@ -120,20 +120,23 @@ func (s *Store) OnMiss(fn func(events []Event)) { s.views.onMiss = fn }
 // absent, but their removal is not committed yet. The result has at most 1024 keys and may contain
 // duplicates.
 func (s *Store) View(now int64, db int, fn func(r *Reader)) []ExpiredKey {
-	expired, _ := s.view(now, db, newMeter(MaxWork), fn)
+	expired, _ := s.view(now, db, false, fn)
 	return expired
 }
 
 // TryView is like View, but limits fn to about two milliseconds' worth of work. If fn exceeds the
 // limit, ok is false and the caller must discard fn's results.
 func (s *Store) TryView(now int64, db int, fn func(r *Reader)) (expired []ExpiredKey, ok bool) {
-	return s.view(now, db, Meter{limit: trialWork, outer: trialWork, trial: true}, fn)
+	return s.view(now, db, true, fn)
 }
 
-func (s *Store) view(now int64, db int, m Meter, fn func(r *Reader)) (expired []ExpiredKey, ok bool) {
+func (s *Store) view(now int64, db int, trial bool, fn func(r *Reader)) (expired []ExpiredKey, ok bool) {
 	r := s.views.readers.Get().(*Reader)
-	r.Meter, r.now, r.db, r.noTouch = m, now, db, false
 	s.mu.RLock()
+	r.Meter, r.now, r.db, r.noTouch = Meter{limit: s.sys.Settings.WorkLimit(), trial: trial}, now, db, false
+	if trial {
+		r.limit = min(r.limit, trialWork)
+	}
 	defer func() {
 		r.dropHandles()
 		s.mu.RUnlock()

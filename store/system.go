@@ -57,21 +57,21 @@ type Settings struct {
 	// of maxmemory-policy, or "" for noeviction.
 	MaxMemory int64
 	Policy    string
-	// ScriptTimeLimitMilli is script-time-limit in nominal milliseconds, and ScriptMemoryBytes is
-	// script-memory-limit. Zero selects the default, so read these fields through ScriptMilli and
+	// WorkLimitMilli is work-limit in nominal milliseconds, and ScriptMemoryBytes is
+	// script-memory-limit. Zero selects the default, so read these fields through WorkLimit and
 	// ScriptMemory.
-	ScriptTimeLimitMilli int64
-	ScriptMemoryBytes    int64
+	WorkLimitMilli    int64
+	ScriptMemoryBytes int64
 }
 
-// Defaults of script-time-limit and script-memory-limit.
+// Defaults of work-limit and script-memory-limit.
 const (
-	DefaultScriptMilli  = 1000
+	DefaultWorkLimit    = 1000 * WorkPerMilli
 	DefaultScriptMemory = 64 << 20
 )
 
-// ScriptMilli returns the script time limit in nominal milliseconds.
-func (s Settings) ScriptMilli() int64 { return cmp.Or(s.ScriptTimeLimitMilli, DefaultScriptMilli) }
+// WorkLimit returns the work that one request may do. See Meter.
+func (s Settings) WorkLimit() int64 { return cmp.Or(s.WorkLimitMilli*WorkPerMilli, DefaultWorkLimit) }
 
 // ScriptMemory returns the script memory limit in bytes.
 func (s Settings) ScriptMemory() int64 { return cmp.Or(s.ScriptMemoryBytes, DefaultScriptMemory) }
@@ -107,7 +107,7 @@ func (s *System) digest(seed uint64) uint64 {
 		s.HashSeed[0], s.HashSeed[1], uint64(s.Timestamp), s.Ops, uint64(s.Settings.Databases),
 		uint64(s.Settings.MaxEntryBytes), uint64(s.Settings.MaxBulkBytes),
 		uint64(s.Settings.MaxMemory), uint64(s.Level),
-		uint64(s.Settings.ScriptTimeLimitMilli), uint64(s.Settings.ScriptMemoryBytes),
+		uint64(s.Settings.WorkLimitMilli), uint64(s.Settings.ScriptMemoryBytes),
 	} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}

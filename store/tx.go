@@ -26,7 +26,7 @@ type Tx struct {
 }
 
 func (tx *Tx) open(now int64, seed uint64) {
-	tx.Meter, tx.now, tx.rng = newMeter(MaxWork), now, seed
+	tx.Meter, tx.now, tx.rng, tx.noTouch = Meter{limit: tx.store.sys.Settings.WorkLimit()}, now, seed, false
 	clear(tx.events) // release the key strings
 	tx.events = tx.events[:0]
 	tx.journaling = len(tx.store.journals) > 0
@@ -55,18 +55,19 @@ func (tx *Tx) start(db int) {
 	tx.undo.start = tx.Savepoint()
 }
 
-// Begin starts a command with database db selected. Subsequent changes get a new version and can be
+// Begin starts a request with database db selected. Subsequent changes get a new version and can be
 // reverted with Undo.
 func (tx *Tx) Begin(db int) {
 	tx.start(db)
 	tx.version()
 }
 
-// BeginNested starts a command within the current one, with database db selected. Subsequent
-// changes get a new version. Undo reverts them together with the rest of the outer command.
+// BeginNested starts one command of a transaction or script, with database db selected. Subsequent
+// changes get a new version. Undo reverts them together with the rest of the request.
 func (tx *Tx) BeginNested(db int) {
 	tx.sessions.settle()
-	tx.op, tx.db, tx.held.active, tx.held.changes = 0, db, true, 0
+	tx.op, tx.db = 0, db
+	tx.held.active, tx.held.changes, tx.held.started = true, 0, tx.work
 	tx.version()
 }
 

@@ -127,7 +127,7 @@ func (r *Reader) CanSeeKey(key string) bool {
 		return true
 	}
 	sees, steps := r.lastUser.user.CanSeeKey(key)
-	r.SpendTime(steps)
+	r.Spend(steps)
 	return sees
 }
 

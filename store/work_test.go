@@ -42,7 +42,7 @@ func TestWorkIsTheSameAfterARestore(t *testing.T) {
 		for i, st := range []*store.Store{s, restored} {
 			command(st, func(tx *store.Tx) {
 				c.fn(tx)
-				cost[i] = store.MaxWork - tx.Left()
+				cost[i] = tx.Work()
 				tx.Undo()
 			})
 		}
@@ -72,41 +72,10 @@ func TestExpiringFewFieldsIsCheap(t *testing.T) {
 		if n := r.Find([]byte("h")).Value().Len(); n != fields-expired {
 			t.Errorf("%s finds %d fields", who, n)
 		}
-		if cost := store.MaxWork - r.Left(); cost > fields {
+		if cost := r.Work(); cost > fields {
 			t.Errorf("%s was charged %d units of work, want less than one per field", who, cost)
 		}
 	}
 	s.View(2000, 0, func(r *store.Reader) { read("a read", r) })
 	s.Update(2000, 1, func(tx *store.Tx) { read("a command", &tx.Reader) })
-}
-
-// P6: an inline reader sees the transaction's changes so far but does not affect the transaction.
-// It does not remove expired keys, consume random numbers or use up the work budget.
-func TestInlineReadsHaveNoSideEffects(t *testing.T) {
-	run := func(inline bool) (uint64, uint64, int64, int) {
-		s := store.New(2)
-		s.Update(1, 1, func(tx *store.Tx) { tx.Set([]byte("expired"), text("v"), 5) })
-		var number uint64
-		var left int64
-		events := s.Update(10, 2, func(tx *store.Tx) {
-			tx.Begin(1)
-			tx.Set([]byte("k"), text("v"), 0)
-			if r := tx.InlineReader(store.MaxWork); inline {
-				if r.DB() != 1 || get(r, "k") != "v" {
-					t.Error("the inline reader does not see the transaction's changes")
-				}
-				r.Select(0)
-				if get(r, "expired") != get(r, "none") || r.Random(r.Random64()) != nil || r.Scan(0, 10, func(*store.Entry) {}) != 0 {
-					t.Error("the inline reader sees an expired key")
-				}
-				r.Spend(1000)
-			}
-			number, left = tx.Random64(), tx.Left()
-		})
-		return s.Digest(), number, left, len(events)
-	}
-	digest, number, left, events := run(false)
-	if d, n, l, e := run(true); d != digest || n != number || l != left || e != events {
-		t.Errorf("digest %x, number %x, left %d and %d events; without reads %x, %x, %d and %d", d, n, l, e, digest, number, left, events)
-	}
 }

@@ -187,12 +187,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is close to maxclients and will soon reject connections."
           runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clients-cannot-connect
-      - alert: HoldfastScriptAborted
-        expr: increase(holdfast_script_time_aborts_total[10m]) > 0 or increase(holdfast_script_memory_aborts_total[10m]) > 0
+      - alert: HoldfastRequestAborted
+        expr: increase(holdfast_request_aborts_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: A script exceeded its limit on {{ $labels.instance }} and was rolled back.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#script-aborted
+          summary: A command, transaction or script exceeded a limit on {{ $labels.instance }} and was rolled back.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#request-aborted
 
       # Data integrity, clocks and certificates
       - alert: HoldfastDigestMismatch

@@ -50,8 +50,7 @@ tests:
       - {series: 'holdfast_digest_differs{job="holdfast", instance="b"}', values: '0x121'}
       - {series: 'holdfast_apply_panics_total{job="holdfast", instance="b"}', values: '0x121'}
       - {series: 'holdfast_client_panics_total{job="holdfast", instance="b"}', values: '0x121'}
-      - {series: 'holdfast_script_time_aborts_total{job="holdfast", instance="b"}', values: '3x121'}
-      - {series: 'holdfast_script_memory_aborts_total{job="holdfast", instance="b"}', values: '0x121'}
+      - {series: 'holdfast_request_aborts_total{job="holdfast", instance="b"}', values: '3x121'}
       - {series: 'holdfast_clock_skew_seconds{job="holdfast", instance="b"}', values: '-0.4x121'}
       - {series: 'holdfast_clock_agreement{job="holdfast", instance="b"}', values: '1x121'}
       - {series: 'holdfast_clock_steps_total{job="holdfast", instance="b"}', values: '0x121'}
@@ -539,24 +538,6 @@ tests:
               summary: "Data has diverged between nodes, possibly because of faulty memory."
               runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#digest-mismatch
 
-  - name: Scripts exceed the time limit on one node and the memory limit on another.
-    interval: 1m
-    input_series:
-      - {series: 'holdfast_script_time_aborts_total{job="holdfast", instance="a"}', values: '0x4 1x4'}
-      - {series: 'holdfast_script_memory_aborts_total{job="holdfast", instance="b"}', values: '0x4 1x4'}
-    alert_rule_test:
-      - eval_time: 6m
-        alertname: HoldfastScriptAborted
-        exp_alerts:
-          - exp_labels: {severity: warning, job: holdfast, instance: a}
-            exp_annotations:
-              summary: "A script exceeded its limit on a and was rolled back."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#script-aborted
-          - exp_labels: {severity: warning, job: holdfast, instance: b}
-            exp_annotations:
-              summary: "A script exceeded its limit on b and was rolled back."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#script-aborted
-
   - name: A command has panicked.
     interval: 1m
     input_series:
@@ -691,21 +672,20 @@ tests:
               summary: "The nodes have been running different versions for more than an hour."
               runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#rolling-upgrade
 
-  - name: A script exceeds its memory limit once.
+  - name: A request exceeds a limit once.
     interval: 1m
     input_series:
-      - {series: 'holdfast_script_time_aborts_total{job="holdfast", instance="a"}', values: '3x30'}
-      - {series: 'holdfast_script_memory_aborts_total{job="holdfast", instance="a"}', values: '0x5 1x24'}
+      - {series: 'holdfast_request_aborts_total{job="holdfast", instance="a"}', values: '0x5 1x24'}
     alert_rule_test:
-      - {eval_time: 4m, alertname: HoldfastScriptAborted, exp_alerts: []}
+      - {eval_time: 4m, alertname: HoldfastRequestAborted, exp_alerts: []}
       - eval_time: 8m
-        alertname: HoldfastScriptAborted
+        alertname: HoldfastRequestAborted
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
-              summary: "A script exceeded its limit on a and was rolled back."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#script-aborted
-      - {eval_time: 20m, alertname: HoldfastScriptAborted, exp_alerts: []}
+              summary: "A command, transaction or script exceeded a limit on a and was rolled back."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#request-aborted
+      - {eval_time: 20m, alertname: HoldfastRequestAborted, exp_alerts: []}
 
   - name: One session policy finds no owners until a user logs in; others are indexing or unused.
     interval: 1m

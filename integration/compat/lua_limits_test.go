@@ -19,8 +19,8 @@ func TestScriptLimitsAreReplicated(t *testing.T) {
 	loop := []string{"EVAL", "for i = 1, 5e6 do end", "0"}
 	master.MustDo(t, loop...)
 
-	master.MustDo(t, "CONFIG", "SET", "script-time-limit", "1", "script-memory-limit", "256mb")
-	if reply, err := master.Do(loop...); string(reply.Text) != string(resp.ErrScriptWork) {
+	master.MustDo(t, "CONFIG", "SET", "work-limit", "1", "script-memory-limit", "256mb")
+	if reply, err := master.Do(loop...); string(reply.Text) != string(resp.ErrWork) {
 		t.Errorf("script with the lowered limit returned %v, %v", reply, err)
 	}
 	for _, set := range [][2]string{{"script-memory-limit", "257mb"}, {"memory-limit", "1000mb"}} {
@@ -42,7 +42,7 @@ func TestScriptLimitsAreReplicated(t *testing.T) {
 		client := testkit.MustDial(t, n.Addr())
 		testkit.Eventually(t, harness.Timeout, n.ID+" has the limits", func() error {
 			got := client.MustDo(t, "CONFIG", "GET", "script-*-limit").Map()
-			ms, bytes := string(got["script-time-limit"].Text), string(got["script-memory-limit"].Text)
+			ms, bytes := string(got["work-limit"].Text), string(got["script-memory-limit"].Text)
 			return testkit.Check(ms == "1" && bytes == "268435456", "got %s ms and %s bytes", ms, bytes)
 		})
 	}

@@ -126,7 +126,7 @@ func TestLongScriptCausesNoFailover(t *testing.T) {
 	master, replica := nodes[0], nodes[1]
 	term := harness.MasterTerm(t, master)
 	client := dialForScripts(t, replica)
-	client.MustDo(t, "CONFIG", "SET", "script-time-limit", "60000")
+	client.MustDo(t, "CONFIG", "SET", "work-limit", "60000")
 
 	var calls []func() error
 	for _, n := range nodes {
@@ -154,7 +154,7 @@ func TestLongScriptCausesNoFailover(t *testing.T) {
 // succeed.
 func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
 	t.Parallel()
-	_, nodes := scriptCluster(t, "--script-time-limit", "60000")
+	_, nodes := scriptCluster(t, "--work-limit", "60000")
 	master := nodes[0]
 	term := harness.MasterTerm(t, master)
 	nodes[2].Kill9()
@@ -189,7 +189,7 @@ func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testk
 // serves clients. The killed node replays the script and rejoins.
 func TestFailoverWaitsForALongScript(t *testing.T) {
 	testkit.SkipIfShort(t)
-	c, nodes := scriptCluster(t, "--script-time-limit", "60000")
+	c, nodes := scriptCluster(t, "--work-limit", "60000")
 	startLongScript(t, nodes[0], longScript)
 	nodes[0].Kill9()
 	next := c.Nodes[c.WaitMaster(scriptTimeout)]
@@ -208,7 +208,7 @@ func TestFailoverWaitsForALongScript(t *testing.T) {
 // exits cleanly.
 func TestStoppingMasterFinishesALongScript(t *testing.T) {
 	testkit.SkipIfShort(t)
-	_, nodes := scriptCluster(t, "--script-time-limit", "60000", "--handover-hold", "250ms")
+	_, nodes := scriptCluster(t, "--work-limit", "60000", "--handover-hold", "250ms")
 	master := nodes[0]
 	client := startLongScript(t, master, min(longScript, 10*time.Second))
 	if code := master.Term(scriptTimeout); code != 0 || !master.LogContains("handed over to") {
@@ -223,7 +223,7 @@ func TestStoppingMasterFinishesALongScript(t *testing.T) {
 // pipeline waits with it. Other clients are not delayed. Aborts are logged and counted.
 func TestAbortedScriptIsThrottled(t *testing.T) {
 	t.Parallel()
-	_, nodes := scriptCluster(t, "--script-time-limit", "30", "--election-timeout", harness.StableTimeout.String())
+	_, nodes := scriptCluster(t, "--work-limit", "30", "--election-timeout", harness.StableTimeout.String())
 	master := nodes[0]
 	const endless = "while true do end"
 	admin := dialForScripts(t, master)
@@ -249,7 +249,7 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 			start := testkit.Now()
 			replies, err := dialForScripts(t, n).Pipeline(append(commands, []string{"STRLEN", "none"})...)
 			text := fmt.Sprint(replies)
-			if err != nil || strings.Count(text, string(resp.ErrScriptWork)) != 1 ||
+			if err != nil || strings.Count(text, string(resp.ErrWork)) != 1 ||
 				!strings.HasSuffix(text, " :0]") || strings.Contains(text, "TRYAGAIN") {
 				t.Fatalf("%s: got %s, %v", name, text, err)
 			}
@@ -257,7 +257,7 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 		}
 		for _, n := range nodes[:2] {
 			limit ^= 1 // changing the limit resets the throttle
-			admin.MustDo(t, "CONFIG", "SET", "script-time-limit", strconv.Itoa(limit))
+			admin.MustDo(t, "CONFIG", "SET", "work-limit", strconv.Itoa(limit))
 			before := cpuTime(t, master)
 			first := abort(master)
 			costs = append(costs, cpuTime(t, master)-before)
@@ -273,12 +273,12 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 	}
 
 	_, metrics := harness.MustHTTPGet(t, master.MetricsURL()+"/metrics")
-	want := fmt.Sprintf("\nholdfast_script_time_aborts_total %d\n", aborts)
+	want := fmt.Sprintf("\nholdfast_request_aborts_total %d\n", aborts)
 	if !strings.Contains(metrics, want) {
 		t.Errorf("metrics do not contain %q", want)
 	}
-	lines := master.LogLines("script aborted", "user=default", "limit=script-time-limit")
-	if lines == 0 || lines >= aborts || nodes[1].LogContains("script aborted") {
+	lines := master.LogLines("request aborted", "user=default", "(work-limit)")
+	if lines == 0 || lines >= aborts || nodes[1].LogContains("request aborted") {
 		t.Errorf("%d log lines for %d aborts, or a replica logged an abort", lines, aborts)
 	}
 }
@@ -287,7 +287,7 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 // disconnected.
 func TestThrottledScriptWaitsForItsClient(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--script-time-limit", "300"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--work-limit", "300"}})
 	n := c.Nodes[c.WaitMaster(harness.Timeout)]
 	const text = "while ARGV[1] do end return redis.call('incr', 'n')"
 	admin, client := dialForScripts(t, n), dialForScripts(t, n)
@@ -309,7 +309,7 @@ func TestThrottledScriptWaitsForItsClient(t *testing.T) {
 		return fmt.Errorf("got %v", reply)
 	})
 	admin.MustDo(t, "CLIENT", "PAUSE", "60000", "WRITE")
-	admin.MustDo(t, "CONFIG", "SET", "script-time-limit", "301")
+	admin.MustDo(t, "CONFIG", "SET", "work-limit", "301")
 	_ = client.Readable(time.Second) // long enough for several retries
 	if err := client.CloseWrite(); err != nil {
 		t.Fatal(err)

@@ -136,7 +136,7 @@ func (h *target) attackWithScripts(t *testing.T) {
 		`local t,o={},{ok=string.rep('x',4e6)..'\n'} for i=1,20000 do t[i]=o end return t`: resp.ErrScriptMemory,
 		`local t={} for i=1,1e9 do t[i]=('x'):rep(1e6) end`:                                resp.ErrScriptMemory,
 		`for i=1,1e9 do redis.call('SETRANGE', i, 1e6, 'x') end`:                           resp.ErrScriptMemory,
-		`local s='E '..string.rep('\n',5e6) for i=1,1e9 do redis.error_reply(s) end`:       resp.ErrScriptWork,
+		`local s='E '..string.rep('\n',5e6) for i=1,1e9 do redis.error_reply(s) end`:       resp.ErrWork,
 	} {
 		h.expectError(t, want, []string{"EVAL", text, "0"})
 	}

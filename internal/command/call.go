@@ -10,7 +10,7 @@ import (
 
 // Call is a command with its arguments. It may come from a client, another node or the log.
 //
-// Every command that accesses the store runs through Read, ReadFrozen or Write.
+// Every command that accesses the store runs through Read, ReadFrozen, Write or WriteQueued.
 type Call struct {
 	Spec *Spec
 	DB   int      // selected database
@@ -77,9 +77,19 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 	if c.DB >= r.Databases() {
 		return resp.Err(resp.ErrDBIndex)
 	}
+	if err := r.Err(); err != nil && !r.IsTrial() { // an earlier read has used up the limit
+		return resp.Err(err)
+	}
+	started := c.startTime()
 	defer func() {
-		if p := recover(); p != nil {
+		switch p := recover(); {
+		case p != nil:
 			reply = c.panicked(o)
+		case r.Left() >= 0:
+		case r.IsTrial():
+			reply = resp.None // the caller retries with the full limit
+		default:
+			reply = c.aborted(Abort{Reason: r.Err(), Started: started})
 		}
 	}()
 	if err := c.permit(r.User(c.User), r.HasUsers(), &r.Meter); err != nil {
@@ -87,10 +97,7 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 	}
 	r.Select(c.DB)
 	r.SetNoTouch(c.NoTouch)
-	if reply = c.run(r, nil, o); r.IsTrial() && r.Left() < 0 {
-		return resp.None // the caller retries with the full limit
-	}
-	return reply
+	return c.run(r, nil, o)
 }
 
 // run executes the command's handler. For a read, tx is nil; for a write, r is tx.Reader.
@@ -107,14 +114,14 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	switch do := &c.Spec.Do; {
 	// Abort the trial run; otherwise the script's commands would be reported again by the retry.
 	case do.Script != nil && r.IsTrial():
-		r.Spend(store.MaxWork)
+		r.Abort(resp.ErrWork)
 	case do.Script != nil:
 		if reply = do.Script(newScriptContext(c, r, tx, o), c.Args); tx != nil && do.Logged() {
 			o.Applied(c, nil)
 		}
 		return reply
 	case c.LowMemory && c.Spec.Grows != nil && c.Spec.Grows(r, c.Args):
-		return resp.Err(outOfMemory(r))
+		r.Abort(outOfMemory(r))
 	case do.Apply != nil:
 		first := len(tx.Events())
 		if reply = do.Apply(tx, c.Args); tx.HasUnfinishedEdit() {
@@ -134,11 +141,27 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	default:
 		reply = do.InScript(r, c.Args)
 	}
-	if r.Left() < 0 {
-		return resp.Err(resp.ErrWork)
+	if reply.IsError() && c.hitLimit(reply) {
+		r.Abort(resp.Error(reply.Bytes()))
+	}
+	if err := r.Err(); err != nil {
+		return resp.Err(err)
 	}
 	// Any reply memory beyond the charged work is shared with the store.
 	return reply.AtMost(r.Work() - before)
+}
+
+// hitLimit reports whether a handler's error reply is one that Redis may not have returned. Such an
+// error aborts the whole transaction or script, which was written for Redis and does not expect it.
+func (c *Call) hitLimit(reply resp.Value) bool {
+	switch resp.Error(reply.Bytes()) { //nolint:exhaustive // Redis has the other errors too
+	case resp.ErrWork, resp.ErrPattern, resp.ErrFunctionsFull, resp.ErrLibraryLimit, resp.ErrTooManyUsers:
+		return true
+	case resp.ErrTooBig: // the parser rejects sizes beyond Redis's own maximum
+		return c.Spec.Do.Check(c.Args) == nil
+	default:
+		return false
+	}
 }
 
 // WantsFrozen reports whether the call must be executed with ReadFrozen instead of Read.
@@ -166,17 +189,30 @@ func (c *Call) ReadFrozen(f *store.Frozen, o Observer) (reply resp.Value) {
 	return c.Spec.Do.Frozen(f, c.DB, c.Args)
 }
 
-// Write executes a command from the log and undoes its changes if it panics or exceeds the work
-// limit.
-func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
+// Write executes a command from the log. If the command panics or exceeds a limit, Write undoes its
+// changes and tx.Err returns the reason.
+func (c *Call) Write(tx *store.Tx, o Observer) resp.Value { return c.write(tx, o, tx.Begin) }
+
+// WriteQueued is like Write for one command of a transaction, which may be a read. The caller must
+// have called tx.Begin, and a failure that sets tx.Err undoes everything since then.
+func (c *Call) WriteQueued(tx *store.Tx, o Observer) resp.Value {
+	return c.write(tx, o, tx.BeginNested)
+}
+
+func (c *Call) write(tx *store.Tx, o Observer, begin func(db int)) (reply resp.Value) {
 	if c.DB >= tx.Databases() {
 		return resp.Err(resp.ErrDBIndex)
 	}
-	tx.Begin(c.DB)
+	begin(c.DB)
+	started := c.startTime()
 	defer func() {
 		if p := recover(); p != nil {
+			o.Panicked(c)
+			tx.Abort(resp.ErrInternal)
+		}
+		if err := tx.Err(); err != nil {
 			tx.Undo()
-			reply = c.panicked(o)
+			reply = c.aborted(Abort{Reason: err, Started: started, Replicated: true})
 		}
 	}()
 	if err := c.permit(tx.User(c.User), tx.HasUsers(), &tx.Meter); err != nil {
@@ -185,12 +221,8 @@ func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 	if err := c.Admit(&tx.Reader); err != nil {
 		return resp.Err(err)
 	}
-	reply = c.run(&tx.Reader, tx, o)
-	if tx.Left() < 0 {
-		tx.Undo()
-		return resp.Err(resp.ErrWork)
-	}
-	return reply
+	tx.SetNoTouch(c.NoTouch)
+	return c.run(&tx.Reader, tx, o)
 }
 
 // Admit returns an error if the command is a client's write and the cluster rejects writes, or if
@@ -206,6 +238,16 @@ func (c *Call) Admit(r *store.Reader) error {
 		return nil
 	}
 	return outOfMemory(r)
+}
+
+// AdmitQueued is like Admit for a command in a transaction. If memory was low, it also rejects a
+// script, whose writes would fail after the earlier commands had taken effect. Redis does not
+// execute such a transaction either.
+func (c *Call) AdmitQueued(r *store.Reader) error {
+	if c.LowMemory && c.RunsScript() && c.Spec.Do.Logged() {
+		return outOfMemory(r)
+	}
+	return c.Admit(r)
 }
 
 func outOfMemory(r *store.Reader) error {
@@ -257,7 +299,7 @@ type Watched struct {
 	Version uint64
 }
 
-// Read executes a read-only transaction.
+// Read executes a read-only transaction. If it exceeds a limit, the reply is an EXECABORT error.
 func (x *Exec) Read(r *store.Reader, o Observer) resp.Value {
 	for i := range x.Watch {
 		w := &x.Watch[i]
@@ -274,6 +316,13 @@ func (x *Exec) Read(r *store.Reader, o Observer) resp.Value {
 	for i := range x.Queue {
 		before := r.Work()
 		replies[i] = x.Queue[i].Read(r, o)
+		switch {
+		case r.Left() >= 0:
+		case r.IsTrial():
+			return resp.None
+		default:
+			return resp.Err(resp.ExecAborted(r.Err()))
+		}
 		o.Ran(x, i, r.Work()-before)
 	}
 	return resp.Array(replies...)

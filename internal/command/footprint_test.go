@@ -94,7 +94,7 @@ func TestCopiesOfSmallValuesAreLimited(t *testing.T) {
 		args := byteArgs(append(prefix, slices.Repeat(prefix[len(prefix)-1:], times-1)...))
 		var reply resp.Value
 		cost := testkit.Measure(func() { reply = m.run("", args) })
-		if string(reply.Bytes()) != string(resp.ErrWork) || cost.Bytes > 3*store.MaxWork/2 {
+		if string(reply.Bytes()) != string(resp.ErrWork) || cost.Bytes > 3*limits.WorkLimit()/2 {
 			t.Errorf("%s allocated %d bytes and replied %.40q", prefix[0], cost.Bytes, reply.Bytes())
 		}
 	}

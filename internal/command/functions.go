@@ -59,7 +59,7 @@ func (x *scripting) functionSpecs() []*Spec {
 				return resp.OK
 			})),
 		HelpSpec(functions, "7.0.0"),
-		killSpec("7.0.0", "Always replies NOTBUSY, because a running function stops early only when it exceeds script-time-limit."),
+		killSpec("7.0.0", "Always replies NOTBUSY, because a running function stops early only when it exceeds work-limit."),
 		reads("list", -2, []string{"nondeterministic_output_order"}, "Lists the loaded libraries and their functions.", "[LIBRARYNAME library-name-pattern] [WITHCODE]",
 			x.functionList()),
 		writes("load", -3, FlagDenyOOM, "Loads a function library from source code.", "[REPLACE] function-code",

@@ -114,17 +114,13 @@ func (sc *ScriptContext) isCurrentImport(version []byte) bool {
 	return sc.r.Primacy().Replicating() && string(version) == strconv.FormatUint(sc.r.Import().Version, 10)
 }
 
-// effectsWork is the work limit for all effects of one operation. An effect that exceeds the limit
-// cannot simply be rejected, because the source has already executed it. The importer must transfer
-// the change in some other way.
-const effectsWork = 2 * store.MaxWork
-
 // applyEffects applies encoded effects. If one fails, all are undone.
+//
+// An effect that exceeds the work limit cannot simply be rejected, because the source has already
+// executed it, so the importer must transfer the change in a slower way. The extended limit makes
+// that rare, however low work-limit is.
 func (sc *ScriptContext) applyEffects(args [][]byte) error {
-	const more = effectsWork - store.MaxWork
-	sc.r.Spend(-more)
-	// On return, take back the extra budget without pushing the operation over its limit.
-	defer func() { sc.r.Spend(min(more, sc.r.Left())) }()
+	sc.r.Extend(store.DefaultWorkLimit)
 	for len(args) > 0 {
 		e, rest, err := decodeEffect(args)
 		if err == nil {

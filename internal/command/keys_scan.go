@@ -122,7 +122,7 @@ func (m *matcher) matches(name string) bool {
 	before := m.left
 	matched := glob.MatchWithin(&m.left, m.pattern, name)
 	if m.reader != nil {
-		m.reader.SpendTime(matchStepWork * int64(before-m.left))
+		m.reader.Spend(matchStepWork * int64(before-m.left))
 	}
 	return matched
 }

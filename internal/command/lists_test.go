@@ -64,7 +64,7 @@ func workOf(t *testing.T, m *memory, line ...string) (reply resp.Value, work int
 		} else {
 			reply = spec.Do.Read(&tx.Reader, args)
 		}
-		work = store.MaxWork - tx.Left()
+		work = limits.WorkLimit() - tx.Left()
 	})
 	return reply, work
 }
@@ -85,7 +85,7 @@ func TestBulkCommandsFitWorkLimit(t *testing.T) {
 				args = append(args, strconv.Itoa(i))
 			}
 		}
-		if reply, work := workOf(t, m, args...); reply.IsError() || work > store.MaxWork {
+		if reply, work := workOf(t, m, args...); reply.IsError() || work > limits.WorkLimit() {
 			t.Errorf("%s: work %d, %.100s", c.command, work, reply.Bytes())
 		}
 	}

@@ -99,7 +99,7 @@ func randomIndexes(r *store.Reader, n int, count int64) (positions iter.Seq[int]
 		}, n, nil
 	}
 	times := max(count, -count)
-	if r.Spend(min(times, store.MaxWork) * randomWork); r.Left() < 0 {
+	if r.Spend(min(times, r.Left()+1) * randomWork); r.Left() < 0 {
 		return nil, 0, resp.ErrWork
 	}
 	list := make([]int, 0, times)

@@ -67,12 +67,7 @@ func (r *Request) Heavy() bool {
 	if r.Exec == nil {
 		return r.Spec.Do.Route != RouteRead && r.Spec.Do.Heavy != nil && r.Spec.Do.Heavy(r.Args)
 	}
-	return slices.ContainsFunc(r.Exec.Queue, func(q Call) bool {
-		// A read-only script runs only on the master, so the other nodes cannot use its measured
-		// work to decide when to stop applying the entry. Treat the script as heavy up front.
-		readScript := q.RunsScript() && q.Spec.Do.Route == RouteRead
-		return readScript || q.Spec.Do.Heavy != nil && q.Spec.Do.Heavy(q.Args)
-	})
+	return r.Any(func(q *Call) bool { return q.Spec.Do.Heavy != nil && q.Spec.Do.Heavy(q.Args) })
 }
 
 // MaxBatchReplyBytes limits the memory held by a batch's replies. Once the limit is reached, the

@@ -135,7 +135,8 @@ func byteArgs(args []string) [][]byte {
 	return out
 }
 
-var limits = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20, ScriptTimeLimitMilli: 21}
+// limits has a tenth of the default work limit, so that tests reach it quickly.
+var limits = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20, WorkLimitMilli: 105}
 
 // newStore returns a store that uses the test limits.
 func newStore() *store.Store {

@@ -3,7 +3,6 @@ package command
 import (
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -64,7 +63,7 @@ func scriptHandler(route Route, parse func(args [][]byte) (scriptCall, error), r
 		if err != nil {
 			return resp.Err(err)
 		}
-		return sc.runMonitored(run, c)
+		return run(sc, c)
 	}}
 }
 
@@ -195,68 +194,4 @@ func (x *scripting) run(sc *ScriptContext, name, text string, loaded bool, c scr
 		return resp.Err(err)
 	}
 	return sc.runLimited(func() (resp.Value, error) { return x.engine.Run(sc, s, c.keys, c.args) })
-}
-
-// ScriptMonitor is notified of every script and function that runs, whether replicated or
-// read-only. It can delay a script, but not influence its result. Its methods are called under the
-// store's lock, possibly concurrently, and must be fast.
-type ScriptMonitor interface {
-	// ScriptStarted returns the current time, which is passed back in ScriptRun.Started.
-	ScriptStarted() time.Duration
-	// ScriptEnded is called once for each call to ScriptStarted, even if the script panics.
-	ScriptEnded(run ScriptRun)
-	// Throttled reports whether c, which runs a script, must wait.
-	Throttled(c *Call) bool
-}
-
-// ScriptRun describes a finished script.
-type ScriptRun struct {
-	Call       *Call // valid only during ScriptEnded
-	Started    time.Duration
-	Replicated bool // true if every node runs the script, false for a local read
-	// Abort is the error reply if the script exceeded a limit; otherwise it is empty.
-	Abort resp.Error
-}
-
-// MonitorScripts makes the table notify m of every script execution. It must be called before t is
-// used.
-func (t *Table) MonitorScripts(m ScriptMonitor) { t.monitor = m }
-
-func (sc *ScriptContext) runMonitored(run scriptRunner, c scriptCall) resp.Value {
-	if m := sc.outer.Spec.table.monitor; m != nil {
-		started := m.ScriptStarted()
-		defer func() {
-			m.ScriptEnded(ScriptRun{sc.outer, started, sc.tx != nil, sc.abort})
-		}()
-	}
-	return run(sc, c)
-}
-
-// Throttled reports whether r runs a script that the table's ScriptMonitor is holding back. If so,
-// r and the rest of its batch must be rejected with resp.ErrScriptThrottled, and the client's node
-// retries them. The result is not deterministic, so it must not be used while applying the log.
-func (r *Request) Throttled() bool {
-	return r.Any(func(c *Call) bool {
-		return c.RunsScript() && c.Spec.table.monitor != nil && c.Spec.table.monitor.Throttled(c)
-	})
-}
-
-// ThrottleRead is like Throttled for a read, which is repeated if it finds expired keys. earlier is
-// the reply of the previous attempt, if any. If that attempt aborted the script, its error stands,
-// so the read is skipped but not rejected.
-func (r *Request) ThrottleRead(earlier resp.Value) (skip, reject bool) {
-	skip = r.Throttled()
-	return skip, skip && !earlier.IsError()
-}
-
-// RunsScript reports whether the call runs a script or a function.
-func (c *Call) RunsScript() bool { return c.Spec.Do.Script != nil }
-
-// ScriptName returns, in lower case, the SHA-1 of the call's script or the name of its function. It
-// may be called only if RunsScript returns true.
-func (c *Call) ScriptName() string {
-	if c.Spec.Do.scriptSource {
-		return script.SHA1(c.Args[1])
-	}
-	return strings.ToLower(string(c.Args[1]))
 }

@@ -37,7 +37,7 @@ func (x *scripting) cacheSpecs() []*Spec {
 			}),
 		},
 		HelpSpec(scripts, "5.0.0"),
-		killSpec("2.6.0", "Always replies NOTBUSY, because a running script stops early only when it exceeds script-time-limit."),
+		killSpec("2.6.0", "Always replies NOTBUSY, because a running script stops early only when it exceeds work-limit."),
 		{
 			Name: "load", Arity: 3, Flags: FlagNoScript | FlagStale, Since: "2.6.0", Complexity: "O(N) in the length of the script",
 			Tips: allNodesTips(), Summary: "Adds a script to the script cache and returns its SHA-1.", Syntax: "script",

@@ -26,11 +26,8 @@ type ScriptContext struct {
 	allowOOM bool  // commands are allowed even when out of memory
 	slot     int   // in cluster mode, the slot of the keys accessed so far
 	anySlot  bool  // in cluster mode, each command may use a different slot
-	overrun  bool  // a command has exceeded store.MaxWork
 	memory   int64 // memory limit in bytes
 	argCount int32 // total number of arguments in the commands called so far
-
-	abort resp.Error // reason for aborting the script; reported to the ScriptMonitor
 }
 
 var _ script.Host = (*ScriptContext)(nil)
@@ -44,8 +41,8 @@ func newScriptContext(c *Call, r *store.Reader, tx *store.Tx, o Observer) *Scrip
 }
 
 // Call executes a command as the script's user, in the script's database. The reply is an error if
-// the command is rejected or fails. If the script's work budget is exhausted, Left is negative
-// afterward and the script must be rolled back.
+// the command is rejected or fails. If the command exceeds a limit, Left is negative afterward and
+// the script must stop.
 func (sc *ScriptContext) Call(args [][]byte) resp.Value {
 	sc.r.Spend(scriptCallWork)
 	// As in Redis, low memory does not interrupt a script that has already written.
@@ -64,9 +61,7 @@ func (sc *ScriptContext) Call(args [][]byte) resp.Value {
 		return reply
 	}
 	before := sc.r.Work()
-	sc.r.BeginCommand()
 	reply := sc.execute(c)
-	sc.overrun = sc.r.EndCommand()
 	sc.observer.Called(c, reply, sc.r.Work()-before)
 	return reply
 }
@@ -206,40 +201,25 @@ func (sc *ScriptContext) Random64() uint64 { return sc.r.Random64() }
 
 // MemoryLeft returns the script's memory limit minus the memory held by the script's changes.
 func (sc *ScriptContext) MemoryLeft() int64 {
-	switch {
-	case sc.overrun:
-		return -1 // a negative result aborts the script
-	case sc.tx == nil:
+	if sc.tx == nil {
 		return sc.memory
 	}
 	return sc.memory - sc.tx.HeldBytes()
 }
 
-// runLimited runs a script within the cluster's time and memory limits and rolls it back if it
-// exceeds either. All scripts in a transaction share these limits.
-func (sc *ScriptContext) runLimited(run func() (resp.Value, error)) resp.Value {
-	var reply resp.Value
-	var err error
-	const workPerMilli = 1_000_000
-	settings := sc.r.System().Settings
-	sc.r.RunScript(settings.ScriptMilli()*workPerMilli, func(earlierReplies int64) int64 {
-		sc.memory = settings.ScriptMemory() - earlierReplies
-		reply, err = run()
+// runLimited runs a script and aborts the request if the script exceeds work-limit or
+// script-memory-limit. All scripts in a transaction share these limits.
+func (sc *ScriptContext) runLimited(run func() (resp.Value, error)) (reply resp.Value) {
+	sc.r.RunScript(func(earlierReplies int64) int64 {
+		sc.memory = sc.r.System().Settings.ScriptMemory() - earlierReplies
+		var err error
+		switch reply, err = run(); {
+		case errors.Is(err, script.ErrMemory):
+			sc.r.Abort(resp.ErrScriptMemory)
+		case err != nil:
+			sc.r.Abort(resp.ErrWork)
+		}
 		return reply.Memory()
 	})
-	if err == nil {
-		return reply
-	}
-	if sc.tx != nil {
-		sc.tx.Undo()
-	}
-	switch {
-	case sc.overrun:
-		sc.abort = resp.ErrScriptCommandWork
-	case errors.Is(err, script.ErrMemory):
-		sc.abort = resp.ErrScriptMemory
-	default:
-		sc.abort = resp.ErrScriptWork
-	}
-	return resp.Err(sc.abort)
+	return reply
 }

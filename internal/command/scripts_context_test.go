@@ -64,13 +64,13 @@ func TestWorkLimitCannotBeCaught(t *testing.T) {
 	m := newMemory(t, 2)
 	keys := strings.Repeat(" 'k',", 50) + " 'k'"
 	text := "redis.call('set', 'left', '1') while true do redis.pcall('mget'," + keys + ") end"
-	if reply := m.run("c1", byteArgs([]string{"EVAL", text, "0"})); string(reply.Bytes()) != string(resp.ErrScriptWork) {
+	if reply := m.run("c1", byteArgs([]string{"EVAL", text, "0"})); string(reply.Bytes()) != string(resp.ErrWork) {
 		t.Errorf("EVAL replied %s", reply.Append(nil, 2))
 	}
 	if reply := m.run("c1", byteArgs([]string{"EXISTS", "left"})); reply.Int64() != 0 {
 		t.Error("the script was not rolled back")
 	}
-	if reply := m.run("c1", byteArgs([]string{"EVAL_RO", "while true do end", "0"})); string(reply.Bytes()) != string(resp.ErrScriptWork) {
+	if reply := m.run("c1", byteArgs([]string{"EVAL_RO", "while true do end", "0"})); string(reply.Bytes()) != string(resp.ErrWork) {
 		t.Errorf("EVAL_RO replied %s", reply.Append(nil, 2))
 	}
 }

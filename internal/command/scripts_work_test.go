@@ -63,10 +63,10 @@ func (m *memory) evalInt(t *testing.T, want int64, text string, args ...string) 
 	}
 }
 
-// setScriptLimits sets script-time-limit and script-memory-limit. Zero selects the default.
+// setScriptLimits sets work-limit and script-memory-limit. Zero selects the default.
 func (m *memory) setScriptLimits(milli, bytes int64) {
 	m.update(func(tx *store.Tx) {
-		tx.ChangeSystem(func(s *store.System) { s.Settings.ScriptTimeLimitMilli, s.Settings.ScriptMemoryBytes = milli, bytes })
+		tx.ChangeSystem(func(s *store.System) { s.Settings.WorkLimitMilli, s.Settings.ScriptMemoryBytes = milli, bytes })
 	})
 }
 
@@ -116,29 +116,28 @@ func TestChangesCountTowardTheScriptMemoryLimit(t *testing.T) {
 	}
 }
 
-// P7: all scripts in a transaction share the time and memory limits. A command called by a script
-// has the same work limit as any other command.
+// P7: all scripts in a transaction share the work and memory limits.
 func TestScriptLimitsApplyToTheWholeRequest(t *testing.T) {
 	m := newMemory(t, 2)
 	m.setScriptLimits(200, 8<<20)
 	for text, want := range map[string]resp.Error{
-		`for i = 1, 1e7 do end`: resp.ErrScriptWork,
+		`for i = 1, 1e7 do end`: resp.ErrWork,
 		`return redis.call('setrange', redis.call('incr', 'n'), 1e6, 'x')`: resp.ErrScriptMemory,
 		`return ('x'):rep(1e6)`: resp.ErrScriptMemory,
-		`redis.call('sadd', 's', 1) return redis.pcall('srandmember', 's', -1e9)`: resp.ErrScriptCommandWork,
+		`redis.call('sadd', 's', 1) return redis.pcall('srandmember', 's', -1e9)`: resp.ErrWork,
 	} {
-		var last, after resp.Value
+		var last resp.Value
 		m.update(func(tx *store.Tx) {
+			tx.Begin(0)
 			for range 10 {
 				c := command.Call{Spec: m.table.ByName("eval"), Args: byteArgs([]string{"EVAL", text, "0"})}
-				if last = c.Write(tx, m); last.IsError() {
+				if last = c.WriteQueued(tx, m); last.IsError() {
 					break
 				}
 			}
-			after = (&command.Call{Spec: m.table.ByName("set"), Args: byteArgs([]string{"SET", "k", "v"})}).Write(tx, m)
 		})
-		if string(last.Bytes()) != string(want) || after.IsError() {
-			t.Errorf("%s: the script replied %.80s, and the following SET replied %s", text, last.Append(nil, 2), after.Append(nil, 2))
+		if string(last.Bytes()) != string(want) {
+			t.Errorf("%s: the script replied %.80s", text, last.Append(nil, 2))
 		}
 	}
 }
@@ -152,8 +151,9 @@ func TestSmallChangesFitTheScriptMemoryLimit(t *testing.T) {
 	m.setScriptLimits(0, 0)
 	m.update(func(tx *store.Tx) {
 		c := command.Call{Spec: m.table.ByName("eval"), Args: byteArgs([]string{"EVAL", addJob, "0"})}
+		tx.Begin(0)
 		for i := range 10_000 {
-			if reply := c.Write(tx, m); reply.IsError() {
+			if reply := c.WriteQueued(tx, m); reply.IsError() {
 				t.Fatalf("job %d: %s", i, reply.Bytes())
 			}
 		}

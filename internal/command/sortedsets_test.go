@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/store"
 )
 
 // One command can clear a rate limiter's large backlog within the work limit.
@@ -28,7 +27,7 @@ func TestLargeRangeRemovalFitsWorkLimit(t *testing.T) {
 		{10, []string{"ZREMRANGEBYRANK", "limiter", "0", "9"}},
 		{n/2 - 10, []string{"ZREMRANGEBYSCORE", "limiter", "-inf", "inf"}},
 	} {
-		if reply, work := workOf(t, m, c.args...); reply.Int64() != c.want || work > store.MaxWork {
+		if reply, work := workOf(t, m, c.args...); reply.Int64() != c.want || work > limits.WorkLimit() {
 			t.Errorf("%s replied %d (charged %d units of work), want %d within the work limit", c.args[0], reply.Int64(), work, c.want)
 		}
 	}

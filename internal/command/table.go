@@ -23,7 +23,7 @@ type Table struct {
 	full   map[string]*Spec // all specs, by canonical name
 	sorted []*Spec          // the values of top, sorted by name
 
-	monitor ScriptMonitor // may be nil
+	monitor Monitor // may be nil
 }
 
 // Join builds a table from lists of specs. It takes ownership of the specs, so they cannot be

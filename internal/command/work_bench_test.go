@@ -186,7 +186,7 @@ func BenchmarkWork(b *testing.B) {
 						sink = spec.Do.Read(&tx.Reader, argv)
 					}
 					best = min(best, cpuTime(b)-at)
-					work = store.MaxWork - tx.Left()
+					work = limits.WorkLimit() - tx.Left()
 					tx.Undo()
 				})
 			}

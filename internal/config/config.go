@@ -48,7 +48,7 @@ type Config struct {
 	MemoryLimit      int64 // process limit in bytes, 0 for none, or MemoryLimitAuto
 
 	// Scripts and functions.
-	ScriptTimeLimit   int   // nominally in ms, but enforced by counting work rather than time
+	WorkLimit         int   // nominally in ms, but enforced by counting work rather than time
 	ScriptMemoryLimit int64 // bytes
 
 	// Redis Cluster clients.

@@ -91,7 +91,7 @@ const (
 
 var directives = slices.Concat(
 	networkDirectives, userDirectives, transportDirectives, clientDirectives, memoryDirectives, sentinelDirectives, shardDirectives, clusterDirectives, backupDirectives,
-	sessionDirectives, scriptDirectives, monitoringDirectives, redisDirectives, processDirectives,
+	sessionDirectives, limitDirectives, monitoringDirectives, redisDirectives, processDirectives,
 )
 
 var networkDirectives = []Directive{

@@ -161,7 +161,7 @@ func TestReleasedDirectives(t *testing.T) {
 		cluster-client-port cluster-client-tls-port cluster-enabled cluster-announce-ip cluster-announce-port cluster-announce-tls-port
 		cluster-announce-hostname cluster-preferred-endpoint-type bootstrap-standby
 		maxmemory maxmemory-policy maxmemory-samples lfu-log-factor lfu-decay-time memory-limit
-		script-time-limit script-memory-limit session-policy`
+		work-limit script-memory-limit session-policy`
 	missing := map[string]bool{}
 	for name := range strings.FieldsSeq(names) {
 		missing[name] = true

@@ -44,7 +44,7 @@ type base struct {
 	advertiser *registry.Advertiser
 	members    *registry.Registry
 	roles      *failover.Roles
-	scripts    *limits.ScriptMonitor
+	requests   *limits.RequestMonitor
 	memory     *limits.Memory
 	latency    *latency.Events // events for the LATENCY command
 
@@ -85,8 +85,8 @@ func newBase(cfg *Config, later *Node) (*base, error) {
 		state.Close()
 		return nil, err
 	}
-	scripts := limits.NewScriptMonitor(log, roles.IsMaster)
-	table.MonitorScripts(scripts)
+	requests := limits.NewRequestMonitor(log, roles.IsMaster)
+	table.SetMonitor(requests)
 	channels := pubsub.NewHub(channelLimits(c))
 	messages := notify.New(channels, func() { later.data.CloseTracking() })
 	state.OnMiss(func(events []store.Event) {
@@ -100,9 +100,9 @@ func newBase(cfg *Config, later *Node) (*base, error) {
 		configuredID: given, replicaOf: c.ReplicaOf, configuredUsers: configured, certs: ports,
 		clock: clk, started: clk.Boot(), stopper: newStopper(log, later.save),
 		state: state, table: table, advertiser: advertiser, members: members, roles: roles,
-		scripts: scripts, memory: memory, latency: latency.NewEvents(func() int64 { return clk.WallMilli() / 1000 }),
+		requests: requests, memory: memory, latency: latency.NewEvents(func() int64 { return clk.WallMilli() / 1000 }),
 		channels: channels, messages: messages, tracked: tracking.New(tracking.Limits{}),
-		waits: blocking.New(blocking.Config{Process: later.processID, End: later.endWait, Timeouts: &scripts.Timeouts}),
+		waits: blocking.New(blocking.Config{Process: later.processID, End: later.endWait, Timeouts: &requests.Timeouts}),
 		upstream: psyncserver.New(psyncserver.Config{
 			Store: state, Log: log, Version: command.RedisVersion,
 			Limit: func() config.OutputLimit { return settings.Config().ClientOutputBufferLimit.Replica },

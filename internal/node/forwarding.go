@@ -24,7 +24,7 @@ func masterWait(electionTimeout time.Duration) time.Duration {
 // the server for commands that other nodes forward to this one.
 func (r *replica) openRelay(later *Node) (*forward.Relay, error) {
 	executor := forward.NewExecutor(forward.ExecutorConfig{
-		FSM: r.fsm, Proposer: r.proposer, Timeouts: &r.scripts.Timeouts, Log: r.log,
+		FSM: r.fsm, Proposer: r.proposer, Timeouts: &r.requests.Timeouts, Log: r.log,
 		Confirm: r.raft.Confirm, Role: r.roles.Role, ServingTerm: r.roles.ServingTerm,
 		NoMemory: r.memory.Refusal, Denied: later.deniedInScript,
 	})
@@ -41,7 +41,7 @@ func (r *replica) openRelay(later *Node) (*forward.Relay, error) {
 		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return r.raft.Dial(ctx, id, forwardKind) },
 		DialTimeout: r.masterTimeout(),
 		MasterWait:  masterWait(r.settings.Config().ElectionTimeout),
-		Timeouts:    &r.scripts.Timeouts,
+		Timeouts:    &r.requests.Timeouts,
 	})
 	server := forward.NewServer(forward.Config{
 		Master:       executor,
@@ -55,7 +55,7 @@ func (r *replica) openRelay(later *Node) (*forward.Relay, error) {
 		Execute:      later.serveRequest,
 		Disconnected: later.endWaitsOf,
 		Log:          r.log,
-		Timeouts:     &r.scripts.Timeouts,
+		Timeouts:     &r.requests.Timeouts,
 	})
 	return relay, r.raft.Handle(forwardKind, server.Serve)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func (s *servers) newFailover() (*failover.Controller, *failover.Handovers, *failover.MemberSync) {
-	timeouts := &s.scripts.Timeouts
+	timeouts := &s.requests.Timeouts
 	controller := failover.NewController(failover.ControllerConfig{
 		Roles: s.roles, Raft: s.raft, Gate: s.proposer, Clients: s.data, Timeouts: timeouts, Log: s.log,
 		SetRoute: s.relay.SetRoute, GateClosed: s.waits.Deposed, Stop: s.stopper.fail,
@@ -28,8 +28,8 @@ func (s *servers) newFailover() (*failover.Controller, *failover.Handovers, *fai
 
 func (n *Node) watchRoles() {
 	n.roles.Subscribe(n.closeStaleConns, n.reapOnPeerLoss, n.status.Refresh, func(_, cur *failover.State) {
-		n.scripts.SetRemote(slices.ContainsFunc(cur.View.Peers, func(p raftnode.PeerView) bool {
-			return p.Contact && p.Script
+		n.requests.SetRemote(slices.ContainsFunc(cur.View.Peers, func(p raftnode.PeerView) bool {
+			return p.Contact && p.Busy
 		}))
 		n.settingsCheck.Compare(&cur.View)
 		n.discovery.Notify()
@@ -47,10 +47,10 @@ func (n *Node) watchRoles() {
 	})
 }
 
-// runRoles runs the failover controller. Once the controller stops, scripts on other nodes are no
+// runRoles runs the failover controller. Once the controller stops, requests on other nodes are no
 // longer tracked, so runRoles resumes any timeouts that were paused for them.
 func (n *Node) runRoles(ctx context.Context) error {
-	defer n.scripts.SetRemote(false)
+	defer n.requests.SetRemote(false)
 	return n.controller.Run(ctx)
 }
 

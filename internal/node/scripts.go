@@ -8,11 +8,11 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-func (n *Node) followScriptLimits(old, now *config.Config) {
-	if old.ScriptTimeLimit == now.ScriptTimeLimit && old.ScriptMemoryLimit == now.ScriptMemoryLimit {
+func (n *Node) followLimits(old, now *config.Config) {
+	if old.WorkLimit == now.WorkLimit && old.ScriptMemoryLimit == now.ScriptMemoryLimit {
 		return
 	}
-	n.scripts.Unthrottle()
+	n.requests.Unthrottle()
 	// The master accepted the new limit, but it may have more memory than this node.
 	if err := n.memory.CheckScripts(now); err != nil {
 		n.log.Warn("script-memory-limit is high enough for a script to exhaust this node's memory", "err", err)

@@ -3,7 +3,6 @@ package node
 import (
 	"testing"
 
-	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/store"
 )
@@ -13,8 +12,8 @@ func TestWatchdogDoesNotWaitForAScript(t *testing.T) {
 	n := unstarted(t)
 	n.controller.Refresh(raftnode.View{})
 	n.state.Update(1, 0, func(*store.Tx) {
-		started := n.scripts.ScriptStarted()
-		defer n.scripts.ScriptEnded(command.ScriptRun{Started: started})
+		n.requests.Begin()
+		defer n.requests.End()
 		if err := n.status.Alive(soon); err != nil {
 			t.Error(err)
 		}

@@ -151,7 +151,7 @@ func (s *services) dataPortConfig(self infoapi.Identity, tuning respserver.Runti
 		Outage:      func() string { return later.status.Outage() },
 		CheckMemory: s.memory.Refusal,
 		Level:       s.fsm.Level,
-		Timeouts:    &s.scripts.Timeouts,
+		Timeouts:    &s.requests.Timeouts,
 		SizeOf:      raftfsm.SizeOf,
 		Clock:       s.clock,
 		Log:         s.log,
@@ -195,7 +195,7 @@ func (s *servers) newMonitor(handovers *failover.Handovers) *monitor.Monitor {
 		Store: s.state, FSM: s.fsm, Proposer: s.proposer, Raft: s.raft, CrashLoop: s.crashLoop, Digests: s.digests,
 		Roles: s.roles, Relay: s.relay, Discovery: s.discovery, Members: s.members, Advertiser: s.advertiser,
 		SettingsCheck: s.settingsCheck, WallClocks: s.wallClocks, Replication: s.replication,
-		Importer: s.importer, Upstream: s.upstream, Backups: s.backups, Memory: s.memory, Scripts: s.scripts,
+		Importer: s.importer, Upstream: s.upstream, Backups: s.backups, Memory: s.memory, Requests: s.requests,
 		Certs: &s.certs, Saves: s.snapshots.Status, FailedHandshakes: s.sockets.failedHandshakes,
 		Data: s.data, Sentinel: s.sentinel, Handovers: handovers,
 	})

@@ -63,7 +63,7 @@ func openServices(r *replica, cfg *Config, later *Node) (*services, error) {
 		replica: r, backups: backups, relay: relay, sockets: sockets, hub: hub, options: options, files: limits.ClientFiles(),
 		users: users.New(users.Config{
 			Configured: r.configuredUsers, Settings: r.settings, Table: r.table, Store: r.state, FSM: r.fsm,
-			Proposer: r.proposer, Timeouts: &r.scripts.Timeouts, Log: r.log,
+			Proposer: r.proposer, Timeouts: &r.requests.Timeouts, Log: r.log,
 			Loading: func() bool { return r.roles.Role().Loading },
 			CallMaster: func(ctx context.Context, args []string) (uint64, error) {
 				return later.callMaster(ctx, append([]string{requestUsers}, args...)...)

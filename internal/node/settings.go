@@ -76,8 +76,8 @@ func replicatedSettings(c *config.Config) store.Settings {
 		MaxMemory:     c.MaxMemory,
 		Policy:        strings.TrimPrefix(c.MaxMemoryPolicy, config.NoEviction),
 
-		ScriptTimeLimitMilli: int64(c.ScriptTimeLimit),
-		ScriptMemoryBytes:    c.ScriptMemoryLimit,
+		WorkLimitMilli:    int64(c.WorkLimit),
+		ScriptMemoryBytes: c.ScriptMemoryLimit,
 	}
 }
 
@@ -91,7 +91,7 @@ func adoptSettings(settings *config.Settings, s store.Settings) {
 		c.Databases, c.MaxEntryBytes, c.ProtoMaxBulkLen = s.Databases, s.MaxEntryBytes, s.MaxBulkBytes
 		c.NotifyEvents = s.NotifyEvents
 		c.MaxMemory, c.MaxMemoryPolicy = s.MaxMemory, cmp.Or(s.Policy, config.NoEviction)
-		c.ScriptTimeLimit, c.ScriptMemoryLimit = int(s.ScriptMilli()), s.ScriptMemory()
+		c.WorkLimit, c.ScriptMemoryLimit = int(s.WorkLimit()/store.WorkPerMilli), s.ScriptMemory()
 	})
 }
 
@@ -107,7 +107,7 @@ const requirePass = "requirepass"
 // they are in effect on this node. It sends the values even if they match the local ones, because
 // the master may have newer values that this node has not applied yet.
 func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []config.Setting) error {
-	ctx, cancel := n.scripts.Timeouts.WithTimeout(ctx, n.commitTimeout())
+	ctx, cancel := n.requests.Timeouts.WithTimeout(ctx, n.commitTimeout())
 	defer cancel()
 	if i := slices.IndexFunc(list, func(s config.Setting) bool { return s.Name == requirePass }); i >= 0 {
 		if len(list) > 1 {

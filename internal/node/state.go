@@ -79,7 +79,7 @@ func openReplica(b *base, args *Config, later *Node) (*replica, error) {
 			Settings:  replicatedSettings(cfg),
 			Standby:   cfg.BootstrapStandby,
 			Restarted: b.endsOutage,
-			Timeouts:  &b.scripts.Timeouts,
+			Timeouts:  &b.requests.Timeouts,
 			Alone:     func() bool { return b.roles.Role().Alone },
 			Health:    func() map[string]store.Health { return later.memberSync.HealthAtElection() },
 			Short:     func() (memory, disk bool) { return b.memory.Refusal() != nil, b.roles.Role().DiskLow },
@@ -110,6 +110,7 @@ func (b *base) newFSM(guard raftfsm.Guard, h *Harness, later *Node) *raftfsm.FSM
 		Log:        b.log,
 		Sink:       later,
 		Guard:      guard,
+		Busy:       b.requests,
 		Watch:      []raftfsm.Watcher{notify.NewInvalidator(b.tracked), b.messages, b.waits},
 		OnSettings: func(s store.Settings) { b.messages.Select(s.NotifyEvents) },
 		Waits:      b.waits,
@@ -184,7 +185,7 @@ func (b *base) clusterConfig(fsm *raftfsm.FSM, args *Config, later *Node) raftno
 	c.Observe = b.observers(fsm, args.Extensions.Observe, later)
 	c.Reconnect = func() { later.relay.Renew() }
 	c.Flip = flip(b.state)
-	c.ScriptRunning = b.scripts.Running
+	c.Busy = b.requests.Busy
 	if cfg.NodesUseTLS() {
 		c.TLS = b.certs.Data
 	}
@@ -280,7 +281,7 @@ func (n *Node) Applied(u raftfsm.Update) {
 	n.members.SetSystem(&sys)
 	before := n.settings.Config()
 	adoptSettings(n.settings, sys.Settings)
-	n.followScriptLimits(before, n.settings.Config())
+	n.followLimits(before, n.settings.Config())
 	n.events.Applied(&u, &sys)
 	n.roles.Notify()
 }

@@ -37,7 +37,7 @@ const (
 	flagFull
 	flagLowMemory
 	flagTimeKnown
-	flagScript
+	flagBusy
 )
 
 func flagIf(set bool, flag byte) byte {
@@ -53,7 +53,7 @@ const noAge = ^uint32(0)
 func appendReport(b []byte, r *roster.Report) []byte {
 	b = binary.BigEndian.AppendUint64(b, r.Term)
 	flags := flagIf(r.Master, flagMaster) | flagIf(r.Low, flagLow) | flagIf(r.Full, flagFull) |
-		flagIf(r.LowMemory, flagLowMemory) | flagIf(r.TimeKnown, flagTimeKnown) | flagIf(r.Script, flagScript)
+		flagIf(r.LowMemory, flagLowMemory) | flagIf(r.TimeKnown, flagTimeKnown) | flagIf(r.Busy, flagBusy)
 	age := noAge
 	if r.Master {
 		age = uint32(min(r.Age.Milliseconds()+1, int64(noAge-1)))
@@ -80,7 +80,7 @@ func readReport(rd *bufio.Reader) (roster.Report, error) {
 	flags := f.Byte()
 	r.Master, r.Low = flags&flagMaster != 0, flags&flagLow != 0
 	r.Full, r.LowMemory, r.TimeKnown = flags&flagFull != 0, flags&flagLowMemory != 0, flags&flagTimeKnown != 0
-	r.Script = flags&flagScript != 0
+	r.Busy = flags&flagBusy != 0
 	age := f.Uint32()
 	r.Age = time.Duration(age) * time.Millisecond
 	if r.Master = r.Master && age != noAge; !r.Master {

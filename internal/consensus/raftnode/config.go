@@ -61,12 +61,12 @@ type Config struct {
 	Space           datadir.SpaceConfig
 	FSM             raft.FSM
 	Source          Source
-	// ScriptRunning reports whether a script is running on this node, in which case a blocked state
+	// Busy reports whether a long request is running on this node, in which case a blocked state
 	// machine is not a fault. It must be cheap and may be nil.
-	ScriptRunning func() bool
-	Clock         clock.Clock // default: the system clock
-	Logger        *slog.Logger
-	Observe       Observe
+	Busy    func() bool
+	Clock   clock.Clock // default: the system clock
+	Logger  *slog.Logger
+	Observe Observe
 
 	// Listen opens the peer listeners; the default is TCP at Bind. If it fails, it may still return
 	// the listeners that it has already opened.
@@ -159,8 +159,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Log.Work == nil {
 		c.Log.Work = func() uint64 { return 0 }
 	}
-	if c.ScriptRunning == nil {
-		c.ScriptRunning = func() bool { return false }
+	if c.Busy == nil {
+		c.Busy = func() bool { return false }
 	}
 	if c.Dial == nil {
 		c.Dial = new(net.Dialer).DialContext

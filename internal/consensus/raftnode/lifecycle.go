@@ -80,7 +80,7 @@ func (n *Node) shutdown() error {
 // shutdownTimeout is how long a component may take to stop. A hung disk can block one forever.
 const shutdownTimeout = 5 * time.Second
 
-// awaitStop runs f and waits up to shutdownTimeout for it, or longer while a script is running.
+// awaitStop runs f and waits up to shutdownTimeout for it, or longer while the node is busy.
 func (n *Node) awaitStop(what string, f func()) error {
 	done := make(chan struct{})
 	n.lifecycle.unfinished.Add(1)
@@ -97,7 +97,7 @@ func (n *Node) awaitStop(what string, f func()) error {
 			return nil
 		case <-t.C:
 		}
-		if !n.cfg.ScriptRunning() {
+		if !n.cfg.Busy() {
 			return fmt.Errorf("%s did not stop within %v", what, shutdownTimeout)
 		}
 		t.Reset(shutdownTimeout)

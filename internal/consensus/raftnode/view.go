@@ -80,7 +80,7 @@ type PeerView struct {
 	Process uint64        // View.Process of the process last seen, or 0
 	Info    []byte        // the peer's Source.Info; must not be modified
 	Applied uint64        // the peer's applied index
-	Script  bool          // the peer was running a script at its last ping
+	Busy    bool          // the peer was running a long request at its last ping
 	Acked   uint64        // last index that the peer acknowledged; 0 if this node is not the leader
 }
 
@@ -225,7 +225,7 @@ func (s *views) peers(v *View, now time.Duration) []PeerView {
 			ID: p.ID, Addr: p.AdvertisedAddr(), Voter: slices.Contains(v.Voters, p.ID),
 			Contact: p.InContact(), Linked: probe.Linked(p), Age: now - cmp.Or(sent, s.started), Process: p.Process(),
 			DiskLow: rep.Low, Info: rep.Info, Applied: rep.Applied, Acked: acked,
-			Script: rep.Script,
+			Busy: rep.Busy,
 		})
 	}
 	return list
@@ -402,7 +402,7 @@ func (s *views) report() roster.Report {
 	}
 	r.Full, r.LowMemory = level >= datadir.SpaceFull, s.node.cfg.Source.LowMemory()
 	r.ClusterTime, r.TimeKnown = s.node.cfg.Source.Time()
-	r.Wall, r.Script = s.host.Clock.WallMilli(), s.node.cfg.ScriptRunning()
+	r.Wall, r.Busy = s.host.Clock.WallMilli(), s.node.cfg.Busy()
 	now := s.host.Clock.Boot()
 	if term := s.visibleTerm(now); term != 0 {
 		if age, confirmed := s.node.confirm.Age(term, now); confirmed {

@@ -13,7 +13,7 @@ type Report struct {
 	Low       bool // disk space is low; never set by a master
 	Full      bool // disk is almost full
 	LowMemory bool
-	Script    bool // a script is running and may block the state machine
+	Busy      bool // a long request is running and may block the state machine
 	// Age is the time since the node's last successful probe round started. It is valid only for a
 	// master.
 	Age         time.Duration

@@ -40,12 +40,12 @@ type heartbeat struct {
 }
 
 // excuses reports whether a peer at the given applied index should still count as reachable
-// although it has not answered the heartbeat. A running script counts as progress, because it
+// although it has not answered the heartbeat. A long request counts as progress, because it
 // blocks the peer's Raft loop once the state machine's queue is full.
-func (h *heartbeat) excuses(now time.Duration, applied uint64, script bool) bool {
+func (h *heartbeat) excuses(now time.Duration, applied uint64, busy bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if applied > h.applied || script {
+	if applied > h.applied || busy {
 		h.applied, h.lastProgress = applied, now
 	}
 	return now-h.lastProgress < busyLimit
@@ -77,7 +77,7 @@ func (t *Transport) heartbeat(p *roster.Peer, target raft.ServerAddress, args *r
 		case <-late.C:
 			rep, sent := p.LastReport()
 			responded := sent > start && rep.Term == args.Term
-			if responded && h.excuses(clock.Mono(), rep.Applied, rep.Script) {
+			if responded && h.excuses(clock.Mono(), rep.Applied, rep.Busy) {
 				*resp = raft.AppendEntriesResponse{} // not a success, so it confirms nothing
 				return nil
 			}

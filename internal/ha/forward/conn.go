@@ -249,7 +249,7 @@ func (c *Conn) post(w *bufio.Writer, x *request, buf []byte) bool {
 
 // awaitCapacity waits until the peer is ready to read a request of the given size. It returns false
 // if the connection is closed. Sending the request earlier could stall the connection while a long
-// script delays the responses, and a stalled connection gets closed.
+// request delays the responses, and a stalled connection gets closed.
 func (c *Conn) awaitCapacity(w *bufio.Writer, size int) bool {
 	for {
 		c.mu.Lock()

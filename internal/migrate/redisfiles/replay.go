@@ -290,7 +290,7 @@ func (p *replay) apply(args [][]byte) {
 	if !failed {
 		c := command.Call{Spec: spec, DB: p.db, Args: args}
 		p.store.Update(0, 0, func(tx *store.Tx) {
-			tx.Spend(-unlimitedWork)
+			tx.Extend(unlimitedWork)
 			failed = c.Write(tx, command.NopObserver{}).IsError()
 		})
 	}

@@ -21,7 +21,7 @@ import (
 const (
 	// scratchWork is the work limit in a scratch store. Redis needs about ten seconds for that
 	// much.
-	scratchWork = 100 * store.MaxWork
+	scratchWork = 10_000 * store.WorkPerMilli
 	// maxStagedKeys is the number of keys that an oversized step can change atomically.
 	maxStagedKeys = 10_000
 )
@@ -230,14 +230,14 @@ func (r *Replicator) execute(scratch *store.Store, effects []command.Effect) err
 		call := command.Call{Spec: r.cfg.Table.ByName(string(args[0])), Args: args}
 		var reply resp.Value
 		scratch.Update(r.cfg.Log.Now(), 0, func(tx *store.Tx) {
-			tx.Spend(-work)
+			tx.Extend(work - tx.Left())
 			reply = call.Write(tx, command.NopObserver{})
-			work = tx.Left() - store.MaxWork
+			work -= tx.Work()
 		})
 		switch {
 		case reply.IsError() && resp.Error(reply.Bytes()) != resp.ErrWork:
 			return haltError{resp.Error(reply.Bytes())}
-		case reply.IsError(), scratch.Used() > limit: // a short command can create a large value
+		case reply.IsError(), work < 0, scratch.Used() > limit: // a short command can create a large value
 			return errTooExpensive
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
-	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
 )
@@ -263,8 +262,8 @@ func TestScrapeDoesNotWaitForAScript(t *testing.T) {
 	m := single(t)
 	c := m.monitor.Config()
 	c.Store.Update(1, 0, func(*store.Tx) {
-		started := c.Scripts.ScriptStarted()
-		defer c.Scripts.ScriptEnded(command.ScriptRun{Started: started})
+		c.Requests.Begin()
+		defer c.Requests.End()
 		m.scrape()
 	})
 }

@@ -48,7 +48,7 @@ type storeStats struct {
 
 // storeStats returns the current statistics, or the last known ones while a long script is running.
 func (m *Monitor) storeStats() storeStats {
-	return m.stats.Get(m.cfg.Scripts, func() storeStats {
+	return m.stats.Get(m.cfg.Requests, func() storeStats {
 		return storeStats{m.cfg.Store.Stats(m.cfg.FSM.Now()), m.cfg.FSM.Digest()}
 	})
 }

@@ -60,7 +60,7 @@ type Config struct {
 	Upstream *psyncserver.Server
 	Backups  Backups // nil if the node cannot save backups
 	Memory   *limits.Memory
-	Scripts  *limits.ScriptMonitor
+	Requests *limits.RequestMonitor
 	Certs    *certs.Ports
 
 	Data, Sentinel *respserver.Server

@@ -16,7 +16,7 @@ var (
 	singleShard      = &Reason{NotApplicable, "specific to the Redis Cluster bus and sharding; Holdfast has a single shard, replicated through Raft"}
 	goTLS            = &Reason{NotApplicable, "Go's TLS library manages these settings"}
 	autoReload       = &Reason{Superseded, "certificates are reloaded automatically when their files change"}
-	neverBusy        = &Reason{NotApplicable, "clients wait for a running script instead of receiving BUSY, and scripts that exceed script-time-limit are aborted"}
+	neverBusy        = &Reason{NotApplicable, "clients wait for a running script instead of receiving BUSY, and scripts that exceed work-limit are aborted"}
 	unimplemented    = &Reason{NotImplemented, "the feature is not implemented yet"}
 )
 

@@ -309,9 +309,9 @@ const (
 	ErrConfigPatterns = Error("ERR CONFIG GET accepts at most 1024 patterns totaling 16 KiB")
 	// ErrPattern is returned when matching a pattern would block other clients for too long.
 	ErrPattern = Error("ERR pattern is too expensive to match against names of this length")
-	// ErrWork is returned when a command would block other clients for too long, either alone or
-	// together with the earlier commands in its transaction.
-	ErrWork = Error("ERR command or transaction exceeds the work limit (it would block other clients for too long)")
+	// ErrWork is returned for a command, script or transaction that would block other clients for
+	// too long.
+	ErrWork = Error("ERR request exceeds the work limit (work-limit) and had no effect")
 	// ErrTooManyBlocked is returned for a blocking command when too many clients are already
 	// blocked.
 	ErrTooManyBlocked = Error("ERR too many blocked clients")

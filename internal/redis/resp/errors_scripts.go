@@ -71,11 +71,6 @@ func (n Template) With(arg string) Error {
 
 // Script errors specific to Holdfast.
 const (
-	// ErrScriptWork is the reply to a script that was aborted because it took too long.
-	ErrScriptWork = Error("ERR Script exceeded script-time-limit and was rolled back")
-	// ErrScriptCommandWork is the reply to a script that was aborted because one of its commands
-	// exceeded the per-command work limit.
-	ErrScriptCommandWork = Error("ERR Script called a command that would block other clients for too long, so the script was rolled back")
 	// ErrScriptMemory is the reply to a script that was aborted because it used too much memory.
 	ErrScriptMemory = Error("ERR Script exceeded script-memory-limit and was rolled back")
 	// ErrScriptThrottled is returned for a batch that contains a recently aborted script. The

@@ -7,6 +7,7 @@ const (
 	ErrPolicyIndexing     = Error("TRYAGAIN Not executed: the session policy is still indexing existing keys")
 	ErrSessionPrefix      = Error("NOPERM No permissions to access all keys with the policy's prefix")
 	ErrSessionOwner       = Error("ERR an owner must be 1 to 256 bytes long")
+	ErrSessionValue       = Error("ERR value is too complex for the session policy to find its owner")
 	ErrSessionID          = Error("ERR a session ID must be 16 hex digits, as returned by SESSION LIST")
 	ErrSessionSince       = Error("ERR Invalid SINCE value, must be >= 0")
 )

@@ -25,12 +25,17 @@ func (p *Pausable) Pause() {
 	}
 }
 
+// MinPause is the length below which a pause does not count once it has ended. Frequent short
+// pauses therefore do not slow the clock down.
+const MinPause = 5 * time.Millisecond
+
 // Resume undoes one call to Pause.
 func (p *Pausable) Resume() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.holds--; p.holds == 0 {
-		p.paused += Mono() - p.since
+	p.holds--
+	if length := Mono() - p.since; p.holds == 0 && length >= MinPause {
+		p.paused += length
 	}
 }
 

@@ -6,28 +6,28 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-const groupScripts = "Scripts and functions"
+const groupLimits = "Limits on commands, transactions and scripts"
 
-// Allowed ranges for the script limits.
+// Allowed ranges of the limits.
 const (
-	maxScriptMilli  = 60_000
+	maxWorkLimit    = 60_000
 	minScriptMemory = 8 * mib
 	maxScriptMemory = 1 << 40
 	// A script-memory-limit above the default must not exceed memory-limit/scriptMemoryDivisor.
 	scriptMemoryDivisor = 4
 )
 
-var scriptDirectives = []Directive{
+var limitDirectives = []Directive{
 	{
-		Name: "script-time-limit", Group: groupScripts, Default: fmt.Sprint(store.DefaultScriptMilli),
+		Name: "work-limit", Group: groupLimits, Default: fmt.Sprint(store.DefaultWorkLimit / store.WorkPerMilli),
 		Mutable: true, Replicated: true,
-		Short: "Approximate run time in milliseconds after which a script is aborted and rolled back.",
-		Long: "The limit is enforced by estimating the cost of each operation rather than reading a clock, so that all nodes abort a script at the same instruction; the actual run time depends on the machine. " +
-			"Other clients wait while a script runs. `busy-reply-threshold` and `lua-time-limit` do not affect this limit. See [the scripting reference](scripts.md#time-limit).",
-		kind: intKind(func(c *Config) *int { return &c.ScriptTimeLimit }, 1, maxScriptMilli),
+		Short: "Approximate run time in milliseconds after which a command, transaction or script is aborted and rolled back.",
+		Long: "The limit is enforced by estimating the cost of each operation rather than reading a clock, so that all nodes abort a request at the same point; the actual run time depends on the machine. " +
+			"Other clients wait while a request runs. `busy-reply-threshold` and `lua-time-limit` do not affect this limit. See [Command limits](../consistency.md#command-limits).",
+		kind: intKind(func(c *Config) *int { return &c.WorkLimit }, 1, maxWorkLimit),
 	},
 	{
-		Name: "script-memory-limit", Group: groupScripts, Default: fmt.Sprint(store.DefaultScriptMemory/mib, "mb"),
+		Name: "script-memory-limit", Group: groupLimits, Default: fmt.Sprint(store.DefaultScriptMemory/mib, "mb"),
 		Mutable: true, Replicated: true,
 		Short: "Memory that a script may use before it is aborted and rolled back.",
 		Long:  "Must be at least 8mb. A value above the default is rejected if it exceeds a quarter of the node's `memory-limit`.",

@@ -39,16 +39,13 @@ func TestThrottleLeavesATenthOfTheTime(t *testing.T) {
 		}
 		var log bytes.Buffer
 		master := false
-		m := &ScriptMonitor{log: slog.New(slog.NewTextHandler(&log, nil))}
+		m := &RequestMonitor{log: slog.New(slog.NewTextHandler(&log, nil))}
 		m.master = func() bool { return master }
 		abort := func(runs int, why resp.Error) {
-			var started time.Duration
-			for range runs {
-				started = m.ScriptStarted()
-			}
+			started := m.Now()
 			testkit.Pause(t.Context(), time.Second)
 			for range runs {
-				m.ScriptEnded(command.ScriptRun{Call: eval, Started: started, Replicated: true, Abort: why})
+				m.Aborted(command.Abort{Call: eval, Started: started, Replicated: true, Reason: why})
 			}
 		}
 		wantThrottled := func(d time.Duration) {
@@ -63,20 +60,20 @@ func TestThrottleLeavesATenthOfTheTime(t *testing.T) {
 			}
 		}
 
-		abort(1, resp.ErrScriptWork)
+		abort(1, resp.ErrWork)
 		if m.Throttled(eval) || log.Len() > 0 {
 			t.Error("a follower reports the abort of a replicated script")
 		}
 		master = true
-		abort(3, resp.ErrScriptWork)
+		abort(3, resp.ErrWork)
 		wantThrottled(29 * time.Second)
 		abort(1, resp.ErrScriptMemory)
 		wantThrottled(9 * time.Second)
 
-		if m.timeAborts.Load() != 3 || m.memoryAborts.Load() != 1 {
-			t.Errorf("counted %d and %d aborts", m.timeAborts.Load(), m.memoryAborts.Load())
+		if m.Aborts() != 4 {
+			t.Errorf("counted %d aborts", m.Aborts())
 		}
-		got, want := log.String(), "script="+script.SHA1(text)+" user=app limit=script-memory-limit"
+		got, want := log.String(), `cmd=eval user=app reason="`+string(resp.ErrScriptMemory)+`" script=`+script.SHA1(text)
 		if strings.Count(got, "\n") != 2 || !strings.Contains(got, want) ||
 			!strings.Contains(got, "suppressed=2") || strings.Contains(got, text) {
 			t.Errorf("log:\n%s", got)
@@ -84,12 +81,19 @@ func TestThrottleLeavesATenthOfTheTime(t *testing.T) {
 	})
 }
 
-// Once a script has run far beyond its time limit, health checks no longer bypass it.
-func TestHungScriptIsNotBypassed(t *testing.T) {
-	var m ScriptMonitor
-	m.ScriptStarted()
-	m.lastStart.Add(-int64(hungScript))
-	if m.holdsStore() {
-		t.Error("holdsStore() = true for a hung script")
-	}
+// Only a long request makes the node busy. Once a request has run far beyond the highest limit,
+// health checks no longer bypass it.
+func TestBusyExcludesShortAndHungRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m RequestMonitor
+		m.Begin()
+		for _, step := range []struct {
+			wait time.Duration
+			busy bool
+		}{{longRequest - 1, false}, {1, true}, {hungRequest, false}} {
+			if testkit.Pause(t.Context(), step.wait); m.Busy() != step.busy {
+				t.Errorf("Busy() = %t after another %v", !step.busy, step.wait)
+			}
+		}
+	})
 }
