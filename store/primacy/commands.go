@@ -110,7 +110,7 @@ func (e Rollback) apply(s *State) ([]Action, error) {
 		return nil, ErrPhase
 	case s.Peer.Limits&NoRollback != 0:
 		return nil, ErrNoRollback
-	case s.Forced || !e.Source.Fenced:
+	case s.Forced || !e.Source.Fenced || e.Source.Holder == HeldByOther:
 		return nil, ErrUnconfirmed
 	case !e.CaughtUp:
 		return []Action{Reverse}, nil

@@ -186,8 +186,10 @@ type importMoves = func(move, importWorld)
 func (m importModel) moves(w importWorld, to importMoves) {
 	w.acknowledge(redisSide, to)
 	w.takeBack(to)
-	// A lost fence would let one importer complete a whole cutover within the other's round.
-	if w.incidents < m.incidents && (m.clusters == 1 || w.betweenRounds()) {
+	// A lost fence would let one importer complete a whole cutover within the other's round, or
+	// just before the other's rollback copies the data again.
+	copying := slices.ContainsFunc(w.importers[:], func(c importer) bool { return c.Phase == primacy.Releasing && c.Unreplicated })
+	if w.incidents < m.incidents && (m.clusters == 1 || w.betweenRounds() && !copying) {
 		w.restartRedis(to)
 	}
 	for i := range m.clusters {
