@@ -114,13 +114,14 @@ func (sc *ScriptContext) isCurrentImport(version []byte) bool {
 	return sc.r.Primacy().Replicating() && string(version) == strconv.FormatUint(sc.r.Import().Version, 10)
 }
 
-// applyEffects applies encoded effects. If one fails, all are undone.
-//
-// An effect that exceeds the work limit cannot simply be rejected, because the source has already
-// executed it, so the importer must transfer the change in a slower way. The extended limit makes
-// that rare, however low work-limit is.
+// effectsWork is the work that the effects of one operation may do beyond work-limit. It ensures
+// that the steps of a full sync fit, however low the limit is.
+const effectsWork = 200 * store.WorkPerMilli
+
+// applyEffects applies encoded effects. If one fails, all are undone. Effects that exceed the limit
+// have already been executed by the source, so the importer must transfer them in some other way.
 func (sc *ScriptContext) applyEffects(args [][]byte) error {
-	sc.r.Extend(store.DefaultWorkLimit)
+	sc.r.Extend(effectsWork)
 	for len(args) > 0 {
 		e, rest, err := decodeEffect(args)
 		if err == nil {

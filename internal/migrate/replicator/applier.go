@@ -16,17 +16,20 @@ import (
 // Redis replicates commands rather than their results. A single step can therefore exceed the size
 // or work limit of a log entry; examples are SUNIONSTORE of large sets and a script that changes a
 // million keys. The master executes such a step in a scratch store, which holds only the step's
-// keys and shares their values. It then commits the changed keys in pieces.
+// keys and shares their values. It then stages the changed keys and renames them in one step. If
+// even that is impossible, it starts a full sync.
 
 const (
 	// scratchWork is the work limit in a scratch store. Redis needs about ten seconds for that
 	// much.
 	scratchWork = 10_000 * store.WorkPerMilli
-	// maxStagedKeys is the number of keys that an oversized step can change atomically.
-	maxStagedKeys = 10_000
+	// maxStagedKeys and stagedKeyBytes limit the number of staged keys, so that one log entry can
+	// always delete them.
+	maxStagedKeys  = 100_000
+	stagedKeyBytes = 64
 )
 
-var errTooExpensive = errors.New("a command from the source is too expensive to execute")
+var errTooExpensive = errors.New("a command or transaction from the source is too expensive to execute")
 
 // apply applies steps in order and exactly once each, whatever their cost.
 func (s *session) apply(ctx context.Context, steps []psyncclient.Step) error {
@@ -54,34 +57,29 @@ func exceedsLimit(err error) bool {
 
 // requireFullSync gives up the stream position and returns an error that explains why.
 func (s *session) requireFullSync(ctx context.Context, cause error) error {
-	return errors.Join(fmt.Errorf("a full sync is required: %w", cause), s.beginCopying(ctx))
-}
-
-func (s *session) beginCopying(ctx context.Context) error {
-	return s.update(ctx, func(next *store.Import) error { next.Copying = true; return nil }, s.deleteStaged()...)
+	err := s.update(ctx, func(next *store.Import) error { next.Copying = true; return nil }, s.deleteStaged()...)
+	return errors.Join(fmt.Errorf("a full sync is required: %w", cause), err)
 }
 
 // applyOversized applies a step that exceeds the limits of a log entry.
 func (s *session) applyOversized(ctx context.Context, step psyncclient.Step) error {
 	written, rest, err := s.executeInScratch(step.Effects)
-	if errors.Is(err, errTooExpensive) {
-		return s.requireFullSync(ctx, err)
+	if err == nil {
+		step.Effects = rest
+		err = s.applyStaged(ctx, written, step)
 	}
-	if err != nil {
-		return err
+	if errors.Is(err, errTooExpensive) || exceedsLimit(err) {
+		return s.requireFullSync(ctx, errTooExpensive)
 	}
-	step.Effects = rest
-	if len(written)+len(rest) <= maxStagedKeys {
-		if err := s.applyStaged(ctx, written, step); !exceedsLimit(err) {
-			return err
-		}
-	}
-	return s.applyInParts(ctx, written, step)
+	return err
 }
 
 // applyStaged writes the values to staged keys and then renames them all as part of the final step.
 // If it is interrupted, the original step has had no effect, and the next session repeats it.
 func (s *session) applyStaged(ctx context.Context, written []store.Record, final psyncclient.Step) error {
+	if int64(len(written)) > min(maxStagedKeys, s.cfg.Settings.Config().MaxEntryBytes/stagedKeyBytes) {
+		return errTooExpensive
+	}
 	c := s.newCopier(ctx)
 	var renames []command.Effect
 	staged := map[int]int{} // number of staged keys by database
@@ -99,34 +97,6 @@ func (s *session) applyStaged(ctx context.Context, written []store.Record, final
 	final.Effects = append(renames, final.Effects...)
 	_, err := s.commit(ctx, final)
 	return err
-}
-
-// applyInParts applies a step that changes too many keys to be atomic. It keeps going if the
-// session is canceled, so that Pause waits for the whole step. The record says Copying meanwhile,
-// so if this node fails, the next master starts a full sync.
-func (s *session) applyInParts(ctx context.Context, written []store.Record, final psyncclient.Step) error {
-	if err := s.beginCopying(ctx); err != nil {
-		return err
-	}
-	ctx = context.WithoutCancel(ctx)
-	c := s.newCopier(ctx)
-	for _, k := range written {
-		if err := c.copyKey(serialize(k, []byte(k.Key))); err != nil {
-			return err
-		}
-	}
-	for _, e := range final.Effects {
-		if err := c.add(e); err != nil {
-			return err
-		}
-	}
-	if err := c.flush(); err != nil {
-		return err
-	}
-	return s.update(ctx, func(next *store.Import) error {
-		next.Copying, next.Offset, next.DB = false, final.Offset, final.DB
-		return nil
-	})
 }
 
 // serialize returns a record that stores k's value and expire time under the given key.

@@ -162,21 +162,31 @@ func TestPauseDiscardsStagedTransaction(t *testing.T) {
 	}
 }
 
-// P1: A transaction with too many keys to be staged is completed before a promotion. Until then the
-// record says Copying, which tells the next master that the keys are inconsistent.
-func TestPauseCompletesTransactionInParts(t *testing.T) {
+// P1, P5: No step applies part of a transaction. One with too many keys to be staged is replaced by
+// a full sync.
+func TestLargeTransactionsAreAtomic(t *testing.T) {
 	t.Parallel()
 	addr := testkit.StartRedis(t).Addr()
 	run(t, addr, "SET gone old")
 	c := following(t, primacy.Redis, addr)
-	c.pauseAt("k", 2, func() {
-		setKeys(t, addr, 10_001, 400, "x")
-		testkit.Eventually(t, timeout, "the record says Copying", func() error {
-			return testkit.Check(c.store.Import().Copying, "it does not")
+	const keys = 12_000
+	c.onOperation(func([][]byte) bool {
+		c.View(0, func(r *store.Reader) {
+			if first, last := r.Peek([]byte("k1")), r.Peek(fmt.Append(nil, "k", keys)); (first == nil) != (last == nil) {
+				t.Error("the transaction is visible in part")
+			}
 		})
+		return false
 	})
-	if keys := c.keys(); len(keys) != 10_001 || keys["0 gone"] != "" || c.store.Import().Copying {
-		t.Errorf("the cluster has %d keys, and the record is %+v", len(keys), c.store.Import())
+	setKeys(t, addr, keys, 400, "x")
+	c.checkEqual()
+	if syncs := info(t, addr, "sync_full"); syncs != "1" {
+		t.Errorf("%s full syncs, want 1", syncs)
+	}
+	setKeys(t, addr, 2*keys, 200, "y")
+	c.checkEqual()
+	if syncs := info(t, addr, "sync_full"); syncs != "2" {
+		t.Errorf("%s full syncs, want 2", syncs)
 	}
 }
 

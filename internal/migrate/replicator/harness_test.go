@@ -69,7 +69,7 @@ func newCluster(t *testing.T) *cluster {
 	}
 	c.store.Update(c.Now(), 0, func(tx *store.Tx) {
 		tx.ChangeSystem(func(sys *store.System) {
-			sys.Settings = store.Settings{Databases: databases, MaxEntryBytes: 1 << 20, MaxBulkBytes: 1 << 20}
+			sys.Settings = store.Settings{Databases: databases, MaxEntryBytes: 1 << 20, MaxBulkBytes: 1 << 20, WorkLimitMilli: 10}
 		})
 	})
 	c.failOver()
