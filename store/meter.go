@@ -11,6 +11,8 @@ import (
 // Its unit is a nominal nanosecond. Allocating a byte costs about one unit, so a limit on work also
 // limits memory.
 type Meter struct {
+	code string // see SpendOnCode
+
 	work    int64 // total work charged so far
 	limit   int64 // total work at which the request must stop
 	aborted error // see Abort
@@ -49,6 +51,15 @@ func (m *Meter) Err() error {
 		return nil
 	}
 	return cmp.Or[error](m.aborted, resp.ErrWork)
+}
+
+// SpendOnCode charges for loading the named script or library, unless it is the last one that the
+// request has loaded. Libraries call one script thousands of times in a transaction.
+func (m *Meter) SpendOnCode(name string, work int64) {
+	if name != m.code {
+		m.code = name
+		m.Spend(work)
+	}
 }
 
 // IsTrial reports whether the request runs with a reduced limit. A trial that exceeds the limit is

@@ -1,10 +1,12 @@
 package clients_test
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/holdfast/holdfast/integration/internal/clientlib"
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
@@ -23,6 +25,37 @@ func TestBullMQSurvivesMasterCrash(t *testing.T) {
 			s.WaitMaster(t, master)
 			app.WaitProgress(t, "after the crash")
 			app.Finish(t)
+		})
+	}
+}
+
+// P5: BullMQ adds a flow in one transaction. A large flow is added completely with the default
+// settings. Under a lower limit, BullMQ reports an error and no job exists.
+func TestBullMQFlowIsAtomic(t *testing.T) {
+	t.Parallel()
+	const children = 10_000
+	type outcome struct {
+		Error string
+		Jobs  int
+	}
+	for _, library := range clientlib.BullMQPackages {
+		t.Run(library, func(t *testing.T) {
+			s := deployment.StartHoldfast(t)
+			add := func(limit string) (result outcome) {
+				if _, err := s.Machines[s.WaitMaster(t, -1)].Query("CONFIG", "SET", "work-limit", limit); err != nil {
+					t.Fatal(err)
+				}
+				clientlib.StartProgramWith(t, deployment.DefaultCredentials.Environ(nil), "node/flow.js", "--library", library,
+					"--name", testkit.MasterName, "--sentinels", strings.Join(s.Sentinels(), ","), "--children", strconv.Itoa(children),
+				).Await(t, "done", 2*harness.Timeout, &result)
+				return result
+			}
+			if got := add("50"); !strings.Contains(got.Error, "work-limit") || got.Jobs != 0 {
+				t.Errorf("under a low limit: %+v", got)
+			}
+			if got := add("1000"); got.Error != "" || got.Jobs != children+1 {
+				t.Errorf("under the default limit: %+v", got)
+			}
 		})
 	}
 }

@@ -108,7 +108,7 @@ func (x *scripting) functionFlags(stored *store.Scripts, name []byte) script.Fla
 func (x *scripting) callFunction(sc *ScriptContext, c scriptCall) resp.Value {
 	l, f, err := x.findFunction(sc.r.Scripts(), string(c.script))
 	if l != nil {
-		sc.Spend(cachedWork(l.Size()))
+		sc.r.SpendOnCode(l.Name, cachedWork(l.Size()))
 	}
 	if err != nil {
 		return resp.Err(err)

@@ -186,7 +186,7 @@ func (x *scripting) run(sc *ScriptContext, name, text string, loaded bool, c scr
 	if err != nil {
 		return resp.Err(err)
 	}
-	sc.Spend(cachedWork(s.Size()))
+	sc.r.SpendOnCode(name, cachedWork(s.Size()))
 	if sc.tx != nil && !loaded {
 		sc.tx.UseScript(name, text)
 	}

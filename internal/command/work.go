@@ -21,7 +21,7 @@ func (s *Spec) Work(args [][]byte) int64 {
 // keyWork returns the cost of a call's keys. A call without keys is charged as if it had one key.
 func (s *Spec) keyWork(args [][]byte) int64 {
 	keys, cost := 0, int64(store.KeyWork)
-	if s.Do.Route == RouteRead || len(s.Keys) > 0 && s.Keys[0].Flags&KeyRM != 0 {
+	if s.Do.Apply == nil || len(s.Keys) > 0 && s.Keys[0].Flags&KeyRM != 0 {
 		cost = store.LookupWork
 	}
 	if len(s.Keys) == 1 && s.Keys[0].Last == 0 && s.Keys[0].KeyNum == 0 {
