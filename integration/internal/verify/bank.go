@@ -23,7 +23,8 @@ return balances`
 
 // bankWorkload checks that transactions are atomic and isolated on every node, and that WATCH
 // prevents lost updates. Accounts start at zero and may be overdrawn, so their total is always
-// zero. A transfer overwrites both balances, which makes any lost update change the total.
+// zero. A transfer overwrites both balances, which makes any lost update change the total. Some
+// transfers exceed a limit halfway, and must fail as a whole.
 type bankWorkload struct {
 	accounts []string
 	counter  string // the key that counts transfers
@@ -54,6 +55,9 @@ func (w *bankWorkload) Run(ctx context.Context, e *Env) {
 func (w *bankWorkload) transfer(e *Env, c *Client) Result {
 	i, amount := e.IntN(bankAccounts), int64(1+e.IntN(100))
 	from, to := w.accounts[i], w.accounts[(i+1+e.IntN(bankAccounts-1))%bankAccounts]
+	if e.IntN(10) == 0 {
+		return w.exceedLimit(e, c, from, to)
+	}
 	if e.IntN(2) == 0 {
 		return c.Do("EVAL", transferScript, "3", from, to, w.counter, strconv.FormatInt(amount, 10))
 	}
@@ -66,6 +70,22 @@ func (w *bankWorkload) transfer(e *Env, c *Client) Result {
 		[]string{"SET", to, strconv.FormatInt(balances[1].Int()+amount, 10)},
 		[]string{"INCR", w.counter},
 	)
+}
+
+// exceedLimit attempts a transfer that exceeds the work limit or the value size limit between the
+// debit and the credit. Both are detected before any work is done.
+func (w *bankWorkload) exceedLimit(e *Env, c *Client, from, to string) Result {
+	scratch := e.Name + ":scratch"
+	excess := [][]string{{"SRANDMEMBER", scratch, "-100000000000"}, {"SETRANGE", scratch + ":string", "500000000", "x"}}[e.IntN(2)]
+	if e.IntN(2) == 0 {
+		excess = append([]string{"EVAL", "redis.pcall(unpack(ARGV))", "0"}, excess...)
+	}
+	r := c.multiExec([]string{"DECR", from}, []string{"SADD", scratch, "m"}, excess, []string{"INCR", to})
+	if r.Outcome == testkit.Done {
+		e.Violatef("P5", "a transaction over a limit was not aborted: %s", describeCall("EXEC", r))
+	}
+	e.Count("transfer over a limit")
+	return r
 }
 
 // audit reads all balances on a random node, which may be a replica.
