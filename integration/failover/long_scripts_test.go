@@ -22,6 +22,8 @@ const (
 	spinScript = "local x = 0 for i = 1, tonumber(ARGV[1]) do x = (x + i) % 7 end return 1"
 	// scriptTimeout is how long to wait for a reply that is delayed by a long script.
 	scriptTimeout = 5 * time.Minute
+	// longTransaction is the CPU time of a long transaction on each node.
+	longTransaction = 5 * time.Second
 )
 
 // In full test runs, longScript exceeds the commit timeout, which is 20 election timeouts.
@@ -121,6 +123,35 @@ func healthProbes(t *testing.T, n *testkit.Node) (probes []func() error) {
 // P5, P8: a script that runs longer than the timeouts for proposals, forwarded commands and blocked
 // clients causes no failover and no errors. Health checks do not wait for the script to finish.
 func TestLongScriptCausesNoFailover(t *testing.T) {
+	checkNoFailover(t, func(master *testkit.Node) [][]string {
+		return [][]string{{"EVAL", spinScript, "0", loopsFor(t, master, longScript)}}
+	})
+}
+
+// P5, P8: the same holds for a transaction of ordinary commands.
+func TestLongTransactionCausesNoFailover(t *testing.T) {
+	checkNoFailover(t, func(master *testkit.Node) [][]string {
+		client := dialForScripts(t, master)
+		client.MustDo(t, "EVAL", "for i = 1, 100 do redis.call('rpush', 'list', ('x'):rep(1000):byte(1, -1)) end", "0")
+		scan := []string{"LREM", "list", "0", "absent"}
+		before, scans := cpuTime(t, master), 0
+		for ; cpuTime(t, master)-before < 300*time.Millisecond; scans += 10 {
+			if _, err := client.Pipeline(transaction(slices.Repeat([][]string{scan}, 10))...); err != nil {
+				t.Fatal(err)
+			}
+		}
+		scans = int(float64(scans) * float64(longTransaction) / float64(cpuTime(t, master)-before))
+		return transaction(slices.Repeat([][]string{scan}, scans))
+	})
+}
+
+func transaction(commands [][]string) [][]string {
+	return slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}})
+}
+
+// checkNoFailover sends a long request through a forwarding replica while other clients are active.
+func checkNoFailover(t *testing.T, request func(master *testkit.Node) [][]string) {
+	t.Helper()
 	testkit.SkipIfShort(t)
 	_, nodes := scriptCluster(t)
 	master, replica := nodes[0], nodes[1]
@@ -140,10 +171,16 @@ func TestLongScriptCausesNoFailover(t *testing.T) {
 			calls = append(calls, commandFunc(dialForScripts(t, n), strings.Fields(line)...))
 		}
 	}
-	loops := loopsFor(t, master, longScript)
+	commands := request(master)
 	stop := repeatUntilStopped(t, 500*time.Millisecond, calls...)
-	client.MustDo(t, "EVAL", spinScript, "0", loops)
+	replies, err := client.Pipeline(commands...)
 	stop()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := replies[len(replies)-1].Err(); err != nil {
+		t.Error(err)
+	}
 	if got := harness.MasterTerm(t, master); got != term {
 		t.Errorf("the term changed from %d to %d", term, got)
 	}
