@@ -119,9 +119,7 @@ func prefix(t part, space int, force bool) (head part, size int) {
 }
 
 // measure returns the total encoded size of the requests in t and the size of the largest one.
-// Reads inside transactions count toward the total, so the entry size limit also caps the number of
-// inline reads. If measure finds an expensive request, it lowers t.limit so that the entry ends
-// with that request.
+// If it finds an expensive request, it lowers t.limit so that the entry ends with that request.
 func (t *part) measure() (sum, largest int) {
 	for i := t.from; i < t.to; i++ {
 		r := &t.batch.Requests[i]

@@ -32,7 +32,7 @@ const (
 const (
 	headLen = 4 + 1 + 8 // body length, kind, ID
 
-	// maxRequest is large enough for the largest log entry plus a transaction's inline reads.
+	// maxRequest is large enough for the largest log entry.
 	maxRequest = 64 << 20
 	// maxResponse limits the size of a response. A read whose reply does not fit is rejected.
 	maxResponse = 128 << 20
