@@ -1,6 +1,7 @@
 package respserver
 
 import (
+	"bytes"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/store"
 )
 
 func (s *Server) users() *acl.Users {
@@ -116,6 +118,23 @@ func (c *client) logDenial(d aclapi.Denial) {
 		where = aclapi.InMulti
 	}
 	c.ACL().Log.Add(c, where, d)
+}
+
+// logLateDenial records a command in ACL LOG if it passed the prechecks, but its error shows that
+// it was denied when it executed, possibly on another node.
+func (c *client) logLateDenial(q *call, reply resp.Value, where string) {
+	if !reply.IsError() || !bytes.HasPrefix(reply.Bytes(), []byte("NOPERM ")) {
+		return
+	}
+	// The rules may have changed since the command was checked, as they can between MULTI and EXEC.
+	why, object := q.Spec.Denies(c.sess.identity.user, q.Args)
+	if resp.Error(reply.Bytes()) == resp.ErrSessionPrefix && !q.RunsScript() {
+		why = acl.DeniedKey
+		c.srv.cfg.Data.View(0, func(r *store.Reader) { object = []byte(q.SessionPrefix(r.System().Policies)) })
+	}
+	if why != acl.Permitted {
+		c.ACL().Log.Add(c, where, aclapi.Denied(q.User, q.Spec, why, object))
+	}
 }
 
 // dummyUser makes rejecting an unknown user take as long as rejecting a wrong password.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/aclapi"
 	"github.com/holdfast/holdfast/internal/frontend/activity"
 	"github.com/holdfast/holdfast/internal/frontend/blocking"
 	"github.com/holdfast/holdfast/internal/redis/acl"
@@ -478,6 +479,7 @@ func (c *client) encode(from, to int) {
 				s.reply = c.publishReply(&s.call, s.reply)
 			}
 			c.count(&s.call, s.reply, share)
+			c.logLateDenial(&s.call, s.reply, aclapi.AtTopLevel)
 			if slow != nil {
 				slow.Running += s.runTime
 				c.record.RecordSlow(s.call.entry.stats, &s.call.Call, slow)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/aclapi"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
@@ -229,6 +230,7 @@ func clientTracking(c *client, args [][]byte) resp.Value {
 		return resp.Err(err)
 	}
 	if call.want.broadcast && !canSeeKeyNames(c.sess.identity.user, call.prefixes) {
+		c.logDenial(aclapi.Denied(c.sess.identity.name, c.current.call.Spec, acl.DeniedKey, []byte(strings.Join(call.prefixes, " "))))
 		return resp.Err(resp.ErrKeyDenied)
 	}
 	if id := call.want.redirect; id != 0 {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/aclapi"
 	"github.com/holdfast/holdfast/internal/frontend/activity"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
@@ -154,6 +155,7 @@ func (c *client) finishExec(s *step, elapsed time.Duration, slow *activity.Break
 		if len(replies) > 0 {
 			all[i], replies = c.publishReply(q, replies[0]), replies[1:]
 			c.count(q, all[i], share)
+			c.logLateDenial(q, all[i], aclapi.InMulti)
 			if slow != nil {
 				slow.Running += t.exec.Duration(done)
 				c.record.RecordSlow(q.entry.stats, &q.Call, slow)

@@ -168,6 +168,18 @@ func checkPrefix(u *acl.User, command string, access acl.Access, scope *session.
 	return nil
 }
 
+// SessionPrefix returns the prefix that a call of SESSION was denied access to with
+// resp.ErrSessionPrefix.
+func (c *Call) SessionPrefix(policies session.Policies) string {
+	if p := policies.Find(string(c.Args[2])); p != nil && c.Spec.FullName() != sessionDryRunName {
+		return p.Prefix
+	}
+	if scope, err := parseDryRun(c.Args); err == nil {
+		return scope.Prefix
+	}
+	return ""
+}
+
 // searchablePolicy returns the named policy if the caller can use it to look up sessions by owner.
 func searchablePolicy(r *store.Reader, name, command string, access acl.Access) (*session.Policy, error) {
 	p := r.System().Policies.Find(name)
