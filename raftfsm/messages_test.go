@@ -3,10 +3,12 @@ package raftfsm_test
 import (
 	"bytes"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/store"
 )
 
 // Published messages are ordered with the keyspace events and get increasing sequence numbers, but
@@ -78,5 +80,40 @@ func TestRedactedEntriesGiveSameState(t *testing.T) {
 	}
 	if digests[0] != digests[1] {
 		t.Errorf("the digests are %x", digests)
+	}
+}
+
+// A snapshot holds the subscriber counts as of its freeze, and the digest covers them (P6).
+func TestSnapshotsHoldSubscriptions(t *testing.T) {
+	table, err := command.Join(command.DataSpecs(), command.InternalSpecs())
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, twin := newFSMWith(t, table.ByName), newFSMWith(t, table.ByName)
+	r.run()
+	r.establish(1)
+	set := func(process uint64, n int, subscribers int64) {
+		var topics []store.Topic
+		for i := range n {
+			topics = append(topics, store.Topic{Kind: store.TopicKind(i % 3), Name: []byte(strconv.Itoa(i)), Subscribers: subscribers})
+		}
+		var q command.Request
+		for _, arg := range command.SetSubscribers(process, topics) {
+			q.Args = append(q.Args, []byte(arg))
+		}
+		q.Spec = table.ByName(string(q.Args[0]))
+		r.submit(q)
+	}
+	set(9, 3000, 1)
+	set(4, 5, 2)
+	want, digest, frozen := r.snapshot(), r.fsm.Digest(), r.freeze()
+	defer frozen.Release()
+	set(9, 100, 0)
+	var got memorySink
+	if err := frozen.Persist(&got); err != nil || !bytes.Equal(got.Bytes(), want) {
+		t.Fatalf("the snapshot includes a later change (%v)", err)
+	}
+	if err := twin.restore(want); err != nil || twin.fsm.Digest() != digest || !bytes.Equal(twin.snapshot(), want) {
+		t.Fatalf("the restored state differs (%v)", err)
 	}
 }

@@ -17,6 +17,7 @@ import (
 //	magic, format version
 //	block H: cluster ID, incarnation, index, term, level, clock, databases
 //	block S: system state
+//	blocks P: subscriber counts
 //	block R: shared records
 //	blocks T: the session table of each policy, in order of name
 //	blocks L: scripts and functions
@@ -49,6 +50,7 @@ const (
 const (
 	blockHeader  byte = 'H'
 	blockSystem  byte = 'S'
+	blockTopics  byte = 'P'
 	blockShared  byte = 'R'
 	blockTables  byte = 'T'
 	blockScripts byte = 'L'
@@ -155,6 +157,7 @@ func writeSnapshot(w io.Writer, h snapshotHeader, f *store.Frozen) (int64, error
 	b.write(encodeSnapshotHeader(h))
 	b.begin(blockSystem)
 	b.write(encodeSystem(f.System()))
+	writeTopics(b, f.System().Subscriptions)
 	writeShared(b, f.System().Shared)
 	writeTables(b, f.Sessions().Tables())
 	writeScripts(b, f.System().Scripts)
@@ -183,6 +186,22 @@ func writeSnapshot(w io.Writer, h snapshotHeader, f *store.Frozen) (int64, error
 	b.write(encodeTrailer(counts, f.Digest()))
 	b.flush()
 	return b.bytes, b.err
+}
+
+// writeTopics writes each channel or pattern that has subscribers in a process as
+//
+//	kind, process, subscribers, name
+//
+// The block is omitted if there are none.
+func writeTopics(b *blockWriter, list *store.Subscriptions) {
+	b.begin(blockTopics)
+	var rec []byte
+	for kind := range store.TopicKinds {
+		for process, t := range list.All(kind) {
+			rec = binary.AppendUvarint(binary.AppendUvarint(append(rec[:0], byte(kind)), process), uint64(t.Subscribers))
+			b.write(codec.AppendBytes(rec, t.Name))
+		}
+	}
 }
 
 // writeShared writes the number of shared records, followed by each record as

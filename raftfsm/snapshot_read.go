@@ -8,6 +8,7 @@ import (
 	"iter"
 	"maps"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -283,10 +284,28 @@ func (b *blockReader) readSystem(visit func(sys store.System) error) error {
 	if sys.Primacy, err = primacy.Parse(d.Text()); err != nil {
 		d.Fail()
 	}
-	if err := b.close(&d, blockSystem); err != nil {
-		return err
+	if b.close(&d, blockSystem) == nil {
+		sys.Subscriptions = b.readTopics()
+	}
+	if b.err != nil {
+		return b.err
 	}
 	return call(visit, sys)
+}
+
+func (b *blockReader) readTopics() (list *store.Subscriptions) {
+	byProcess := map[uint64][]store.Topic{}
+	for b.more(blockTopics) {
+		kind, process := store.TopicKind(b.uvarint(uint64(store.TopicKinds-1))), b.uvarint(math.MaxUint64)
+		t := store.Topic{Kind: kind, Subscribers: int64(b.uvarint(math.MaxInt32)), Name: slices.Clone(b.readBytes(store.MaxTopicName))}
+		if byProcess[process] = append(byProcess[process], t); len(byProcess) > maxMembers {
+			b.fail("too many processes with subscribers")
+		}
+	}
+	for process, topics := range byProcess {
+		list = list.With(process, topics)
+	}
+	return list
 }
 
 func (b *blockReader) readShared(visit func(list iter.Seq2[store.SharedID, store.Shared]) error) error {

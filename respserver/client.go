@@ -201,6 +201,7 @@ func (c *client) runPipeline(cmds []resp.Command) error {
 		}
 	}
 	c.runSegment()
+	c.pushes.awaitRegistered()
 	c.pushes.sendInvalidations()
 	c.record.EndPipeline()
 	if c.replies.err != nil {

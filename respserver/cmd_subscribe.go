@@ -87,7 +87,17 @@ func (k *topicKind) subscribe(c *client, args [][]byte) resp.Value {
 		sub.Subscribe(k.Kind, string(name))
 		k.confirm(c, k.add, bulkCopy(name))
 	}
+	c.pushes.unregistered = c.srv.cfg.Registered != nil
 	return resp.None
+}
+
+// awaitRegistered waits until scripts count the client's subscriptions. It is called before the
+// confirmations are sent and before other commands, so that a pipeline of subscriptions waits once.
+func (p *pushes) awaitRegistered() {
+	if p.unregistered {
+		p.unregistered = false
+		p.srv.cfg.Registered(p.lc.ctx)
+	}
 }
 
 // unsubscribe sends one confirmation per named channel, whether or not the client was subscribed to

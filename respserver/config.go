@@ -60,6 +60,8 @@ type Config struct {
 	Info        infoapi.Source
 	Hub         *pubsub.Hub // required for SUBSCRIBE
 	Messages    Messages    // required for PUBLISH; nil if Hub's messages do not come from the log
+	// Registered, if not nil, blocks until scripts can see the subscriptions made so far.
+	Registered func(ctx context.Context)
 	// Tracking is the table that a notify.Invalidator updates. If nil, the server creates its own
 	// table, which receives no updates.
 	Tracking *tracking.Table

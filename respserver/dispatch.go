@@ -58,6 +58,9 @@ func (c *client) lookup(args [][]byte) (*entry, error) {
 }
 
 func (c *client) route(s *step) {
+	if !s.call.Spec.Has(command.FlagSubscribed) {
+		c.pushes.awaitRegistered()
+	}
 	switch c.routeOf(s.call.Spec) {
 	case command.RouteLocal:
 		c.runLocal(s)

@@ -23,6 +23,7 @@ type pushes struct {
 	sub          *pubsub.Subscriber // nil before the first SUBSCRIBE
 	monitor      *pubsub.Subscriber // nil unless in MONITOR mode
 	checkedUsers *acl.Users         // last user set checked by isAuthorized
+	unregistered bool               // scripts may not see the latest subscription yet
 
 	inbox atomic.Pointer[tracking.Inbox] // queued invalidations; nil until needed
 

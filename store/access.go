@@ -66,16 +66,16 @@ func (f *lfuParams) next(u accessInfo, now int64, rnd uint64) accessInfo {
 // older access may overwrite a newer one.
 func (s *Store) touch(e *header, now int64) {
 	if u := accessInfo(e.access.Load()); now-u.at() >= accessInterval {
-		s.recordAccess(e, u, now)
+		s.memory.lfu.record(e, u, now)
 	}
 }
 
-func (s *Store) recordAccess(e *header, u accessInfo, now int64) {
+func (f *lfuParams) record(e *header, u accessInfo, now int64) {
 	if u == 0 {
 		e.access.Store(int64(newAccessInfo(now, initialFrequency)))
 		return
 	}
-	e.access.Store(int64(s.memory.lfu.next(u, now, mix(uint64(now)+e.hash))))
+	e.access.Store(int64(f.next(u, now, mix(uint64(now)+e.hash))))
 }
 
 // AccessTime returns the cluster time (ms) at which this node last accessed the key. It is not

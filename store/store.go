@@ -49,6 +49,8 @@ type published struct {
 	policies atomic.Pointer[session.Policies]
 	imported atomic.Pointer[Import]
 	primacy  atomic.Pointer[primacy.State]
+
+	subscriptions atomic.Pointer[Subscriptions]
 }
 
 // viewState is shared by concurrent calls to View.

@@ -32,6 +32,8 @@ type System struct {
 	Users    *acl.Users
 	Policies session.Policies
 	Scripts  *Scripts
+	// Subscriptions is nil while no node has subscribers.
+	Subscriptions *Subscriptions
 	// Primacy decides whether clients may write, and Import is the progress of replication from
 	// the peer. Both are nil if the cluster has never had a peer.
 	Primacy *primacy.State
@@ -112,7 +114,7 @@ func (s *System) digest(seed uint64) uint64 {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
 	b = appendString(appendString(b, s.Settings.NotifyEvents), s.Settings.Policy)
-	sum := xxh3.HashSeed(b, seed)
+	sum := xxh3.HashSeed(b, seed) + s.Subscriptions.digest()
 	for id, m := range s.Members {
 		b = appendString(b[:0], id)
 		for _, text := range []string{m.ID, m.RunID, m.DataHost, m.SentinelHost, m.Version} {

@@ -84,8 +84,8 @@ func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.U
 // the change was acknowledged. Users is lock-free.
 func (s *Store) Users() *acl.Users { return s.published.users.Load() }
 
-// setSystem makes the given system state visible to Policies, Users, Import, Primacy and
-// Ops. The caller must hold the exclusive lock.
+// setSystem makes the given system state visible to lock-free methods such as Users and Ops.
+// The caller must hold the exclusive lock.
 func (p *published) setSystem(sys *System) {
 	if last := p.policies.Load(); last == nil || !slices.Equal(*last, sys.Policies) {
 		current := sys.Policies
@@ -99,6 +99,9 @@ func (p *published) setSystem(sys *System) {
 	}
 	if current := sys.Primacy; p.primacy.Load() != current {
 		p.primacy.Store(current)
+	}
+	if current := sys.Subscriptions; p.subscriptions.Load() != current {
+		p.subscriptions.Store(current)
 	}
 	p.ops.Store(sys.Ops)
 }

@@ -32,7 +32,7 @@ func introspectionSpecs(memorySubs []*Spec) []*Spec {
 	memory.Sub = append([]*Spec{
 		HelpSpec(memory, "4.0.0"),
 		{
-			Name: "usage", Arity: -3, Group: "server", Since: "4.0.0", Complexity: "O(1)", PerNode: true,
+			Name: "usage", Arity: -3, Group: "server", Since: "4.0.0", Complexity: "O(1)",
 			Summary: "Returns the memory used by a key and its value, in bytes.", Syntax: "key [SAMPLES count]",
 			Keys: []Keys{{Flags: KeyRO, First: 2, Step: 1}},
 			Do: Reads(parseMemoryUsage, atEntry(func(_ *store.Reader, e *store.Entry) resp.Value {

@@ -76,7 +76,7 @@ func (sc *ScriptContext) execute(c *Call) resp.Value {
 	reply := c.run(sc.r, sc.tx, sc.observer)
 	sc.db = sc.r.DB()
 	if c.Spec.Publishes() && !reply.IsError() {
-		return resp.Zero // the real number of receivers differs between nodes
+		return receivers(sc.r, c)
 	}
 	return reply
 }
@@ -91,7 +91,10 @@ func (sc *ScriptContext) resolve(c *Call) error {
 	switch c.Spec = spec; {
 	case err != nil:
 		return resp.ErrScriptArity
-	case !spec.Scriptable():
+	case spec.Group == ClusterGroup && !spec.Has(FlagNoScript) && !sc.outer.ClusterMode:
+		return resp.ErrNoCluster
+	// A read-only call runs on one node, so it may see that node's access statistics.
+	case !spec.Scriptable() && (sc.tx != nil || !spec.PerNode || spec.Do.Read == nil):
 		return resp.ErrScriptCommand
 	}
 	if err := sc.permit(c, sc.observer); err != nil {

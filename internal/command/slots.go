@@ -71,3 +71,6 @@ func (s *Spec) Slot(args [][]byte) (slot int, err error) {
 	}
 	return slot, nil
 }
+
+// ClusterGroup is the group of commands reserved for Redis Cluster clients.
+const ClusterGroup = "cluster"

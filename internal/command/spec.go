@@ -136,7 +136,7 @@ type Spec struct {
 	Summary    string // one-line description; must not be copied from Redis
 	Syntax     string // the arguments after the name, as shown in the documentation
 	LexBounds  bool   // range bounds may be strings instead of numbers
-	PerNode    bool   // the reply depends on the node, so scripts cannot call it
+	PerNode    bool   // the reply depends on the node, so replicated scripts cannot call it
 	Newer      bool   // not in Redis 7.0.15, so tests compare it with a newer server
 	Deprecated string // the Redis version that deprecated it, if any
 	ReplacedBy string // if deprecated, the replacement that Redis recommends

@@ -174,7 +174,7 @@ const (
 
 // InternalSpecs returns the server's internal operations, which go through the log like commands.
 func InternalSpecs() []*Spec {
-	return append(importSpecs(), &Spec{
+	return append(importSpecs(), setSubscribersSpec(), &Spec{
 		Name: shareUsersName, Arity: -2, Flags: FlagInternal | FlagAdmin, Group: "server", Since: "7.0.0",
 		Summary: "Loads users and session policies from a config or ACL file into the cluster.", Complexity: "O(N) in the number of users",
 		Syntax: "<MISSING | ONLY> [name count rule [rule ...]]", Do: Replicates(parseShareUsers, shareUsers),

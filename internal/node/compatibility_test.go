@@ -27,7 +27,7 @@ var reasons = []struct{ which, why string }{
 	{"increx", "Added in Redis 8.8. Use a transaction or a script instead."},
 	{"hotkeys", "Added in Redis 8.6. Use SLOWLOG to find slow commands."},
 	{"bgrewriteaof", "There is no append-only file. Every write is stored in the log of a majority of nodes before it is acknowledged."},
-	{"module", "Modules are not supported."},
+	{"module|load module|loadex module|unload", "Modules are not supported."},
 	{"migrate", "Use DUMP and RESTORE to copy keys between servers, or `holdfast import` to [import the keys of a Redis server](../guides/migrate.md#copy-the-keys)."},
 	{"pfdebug pfselftest", "These test Redis internals."},
 	{"lolwut", "It only draws a picture."},
@@ -209,8 +209,8 @@ failover. These results are implementation-specific:
   or more than LIMIT, which defaults to 10,000. Unless it reaches LIMIT, it leaves fewer than 100
   excess entries, whose values total at most 4 KiB. The directives stream-node-max-entries and
   stream-node-max-bytes do not change these numbers.
-- **MAXLEN with ACKED** removes acknowledged entries until the stream is short enough. Redis may stop
-  earlier, at the end of one of its stream nodes, if that node holds unacknowledged entries.
+- **MAXLEN with ACKED** removes acknowledged entries until the stream is short enough. Redis may
+  stop earlier, at the end of one of its stream nodes, if that node holds unacknowledged entries.
 - **XINFO STREAM** derives radix-tree-keys and radix-tree-nodes from the number of entries.
 
 The following behavior differs from Redis:
@@ -227,7 +227,7 @@ The following behavior differs from Redis:
 - If a consumer has more than about 100,000 pending entries, XGROUP DELCONSUMER exceeds the
   [work limit](../consistency.md#command-limits), and so may XPENDING with IDLE. List the entries in
   batches with plain XPENDING, and acknowledge or claim them first.
-- Changing a consumer group, as XREADGROUP and XACK do, invalidates the stream in client-side caches.
+- Changing a consumer group, as XACK does, invalidates the stream in client-side caches.
 - NOGROUP errors truncate key and group names that are longer than 8 bytes.
 `
 

@@ -7,8 +7,10 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/script"
+	"github.com/holdfast/holdfast/store"
 )
 
 // listen returns a new connection that has run the given subscribe command.
@@ -191,5 +193,88 @@ func TestReplicasForwardPublishInPipelines(t *testing.T) {
 	}
 	if payloads := nextMessages(t, sub, 3); !slices.Equal(payloads, []string{"1", "2", "3"}) {
 		t.Errorf("the subscriber got %q", payloads)
+	}
+}
+
+// scriptCounts returns what PUBLISH and SPUBLISH return in a script on m.
+func (m *member) scriptCounts(channel string) string {
+	r, err := m.do("EVAL", "return redis.call('PUBLISH', ARGV[1], 'm') .. ' ' .. redis.call('SPUBLISH', ARGV[1], 'm')", "0", channel)
+	if err != nil {
+		return err.Error()
+	}
+	return string(r.Text)
+}
+
+func (m *member) waitScriptCounts(channel, want string) {
+	m.tb.Helper()
+	testkit.Eventually(m.tb, soon, "a script counts "+want, func() error {
+		got := m.scriptCounts(channel)
+		return testkit.Check(got == want, "got %s", got)
+	})
+}
+
+// In a script, PUBLISH counts a subscription on any node as soon as it is confirmed, and stops
+// counting it once the client or its node is gone. All nodes compute the same count (P6).
+func TestScriptsCountSubscribersOnAllNodes(t *testing.T) {
+	t.Parallel()
+	all := trio(t, nil)
+	master := waitMaster(t, all...)
+	replicas, long := others(all, master), strings.Repeat("c", 100_000)
+	var subs []*testkit.Client
+	for _, step := range []struct {
+		on                           *member
+		command, name, channel, want string
+	}{
+		{master, "SUBSCRIBE", "c", "c", "1 0"},
+		{replicas[0], "SUBSCRIBE", "c", "c", "2 0"},
+		{replicas[0], "SSUBSCRIBE", "c", "c", "2 1"},
+		{replicas[1], "PSUBSCRIBE", "[a-c]", "c", "3 1"},
+		{replicas[1], "SUBSCRIBE", long, long, "1 0"},
+		{replicas[1], "SUBSCRIBE", "other", long + "c", "0 0"},
+	} {
+		subs = append(subs, step.on.listen(step.command, step.name))
+		if got := master.scriptCounts(step.channel); got != step.want {
+			t.Fatalf("after %s %.9s: got %s, want %s", step.command, step.name, got, step.want)
+		}
+	}
+	master.dial().MustDo(t, "EVAL", "redis.call('SET', 'count', redis.call('PUBLISH', 'c', 'm'))", "0")
+	for _, m := range all {
+		m.waitValue("count", "3")
+	}
+
+	// The master gives up on a node that is in fact alive, which then registers again.
+	if err := master.node.users.Execute(t.Context(), command.SetSubscribers(replicas[0].node.processID(), nil)); err != nil {
+		t.Fatal(err)
+	}
+	master.waitScriptCounts("c", "3 1")
+	_ = subs[0].Close()
+	master.waitScriptCounts("c", "2 1")
+
+	// The subscriptions of a process that no longer exists are removed.
+	dead := command.SetSubscribers(1, []store.Topic{{Kind: store.TopicChannel, Name: []byte("c"), Subscribers: 9}})
+	if err := master.node.users.Execute(t.Context(), dead); err != nil {
+		t.Fatal(err)
+	}
+	master.waitScriptCounts("c", "2 1")
+	master.halt()
+	waitMaster(t, replicas...).waitScriptCounts("c", "2 1")
+}
+
+// A pipeline may subscribe to more channels than one log entry or the hub's change log holds, and a
+// script later in the pipeline counts all of them.
+func TestScriptsCountAPipelineOfSubscriptions(t *testing.T) {
+	t.Parallel()
+	const n = 15_000
+	c, pipeline := single(t).dial(), [][]string{{"HELLO", "3"}}
+	for i := range n {
+		pipeline = append(pipeline, []string{"SUBSCRIBE", itoa(i)})
+	}
+	count := "local n = 0 for i = 0, ARGV[1] do n = n + redis.call('PUBSUB', 'NUMSUB', i)[2] end return n"
+	replies, err := c.Pipeline(append(pipeline, []string{"EVAL", count, "0", itoa(n)})...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := replies[n+1]; got.Int() != n {
+		t.Errorf("got %s, want %d", got, n)
 	}
 }

@@ -133,6 +133,7 @@ func (n *Node) run(ctx context.Context) error {
 	inner.start("fatal requests", n.crashLoop.Run)
 	inner.start("proposer", n.proposer.Run)
 	inner.start("messages", n.messages.Run)
+	inner.start("subscriptions", n.registrar.Run)
 	inner.start("ticks", func(ctx context.Context) error { return n.proposer.RunTicks(ctx, n.tickDue) })
 	inner.start("establish", n.controller.RunEstablisher)
 	inner.start("roles", n.runRoles)

@@ -19,7 +19,7 @@ const (
 	requestRemove   = "remove"   // argument: node ID
 	requestDemote   = "demote"   // argument: node ID
 	requestReplace  = "replace"  // arguments: old and new node ID
-	requestUsers    = "users"    // arguments: an ACL command
+	requestUsers    = "users"    // arguments: an ACL command or an internal operation
 	requestEndWait  = "endwait"  // arguments: the waiter's process ID and sequence number
 	// Arguments: user name, client command name, and the nested request.
 	requestOnBehalf = "for"
@@ -107,6 +107,11 @@ func (n *Node) callMaster(ctx context.Context, args ...string) (index uint64, er
 		return 0, resp.ErrInDoubt
 	}
 	return index, err
+}
+
+// execute is like callMaster for an ACL command or an internal operation.
+func (n *Node) execute(ctx context.Context, args []string) (index uint64, err error) {
+	return n.callMaster(ctx, append([]string{requestUsers}, args...)...)
 }
 
 func (n *Node) requestMemberChange(ctx context.Context, c *adminapi.MemberChange) error {

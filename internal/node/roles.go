@@ -41,7 +41,8 @@ func (n *Node) watchRoles() {
 		}
 	})
 	n.roles.OnTick(func() {
-		if n.state.WaiterCount() > 0 {
+		n.registrar.Refresh()
+		if n.state.WaiterCount() > 0 || n.state.Subscriptions() != nil {
 			wake.Notify(n.reapDue)
 		}
 	})

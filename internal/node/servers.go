@@ -142,6 +142,7 @@ func (s *services) dataPortConfig(self infoapi.Identity, tuning respserver.Runti
 		Info:        nodeInfo{later},
 		Hub:         s.channels,
 		Messages:    s.messages,
+		Registered:  s.registrar.Wait,
 		Tracking:    s.tracked,
 		Latency:     s.latency,
 		Waiters:     s.waits,

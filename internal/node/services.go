@@ -1,10 +1,10 @@
 package node
 
 import (
-	"context"
 	"sync/atomic"
 
 	"github.com/holdfast/holdfast/internal/frontend/listen"
+	"github.com/holdfast/holdfast/internal/frontend/notify"
 	"github.com/holdfast/holdfast/internal/ha/discovery"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/users"
@@ -19,8 +19,9 @@ type services struct {
 
 	users     *users.Manager
 	importer  *importer.Importer
-	backups   Backups        // nil without Extensions.Backups
-	relay     *forward.Relay // routes client commands to the master's Proposer
+	backups   Backups           // nil without Extensions.Backups
+	registrar *notify.Registrar // commits the data port's subscriber counts
+	relay     *forward.Relay    // routes client commands to the master's Proposer
 	sockets   *sockets
 	hub       *pubsub.Hub // Pub/Sub on the Sentinel port
 	options   *discovery.Options
@@ -61,13 +62,14 @@ func openServices(r *replica, cfg *Config, later *Node) (*services, error) {
 	options := discovery.NewOptions(r.settings, hub)
 	return &services{
 		replica: r, backups: backups, relay: relay, sockets: sockets, hub: hub, options: options, files: limits.ClientFiles(),
+		registrar: notify.NewRegistrar(notify.RegistrarConfig{
+			Hub: r.channels, Store: r.state, Process: r.raft.View().Process, Applied: r.fsm.Applied, Execute: later.execute,
+		}),
 		users: users.New(users.Config{
 			Configured: r.configuredUsers, Settings: r.settings, Table: r.table, Store: r.state, FSM: r.fsm,
 			Proposer: r.proposer, Timeouts: &r.requests.Timeouts, Log: r.log,
-			Loading: func() bool { return r.roles.Role().Loading },
-			CallMaster: func(ctx context.Context, args []string) (uint64, error) {
-				return later.callMaster(ctx, append([]string{requestUsers}, args...)...)
-			},
+			Loading:    func() bool { return r.roles.Role().Loading },
+			CallMaster: later.execute,
 		}),
 		importer: importer.New(importer.Config{
 			Store: r.state, Table: r.table, Settings: r.settings, Memory: r.memory,

@@ -3,8 +3,10 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/forward"
@@ -72,6 +74,28 @@ func (n *Node) reapWaiters(ctx context.Context) error {
 			return nil
 		case <-n.reapDue:
 			n.endOrphanedWaits(ctx)
+			n.dropOrphanedSubscriptions(ctx)
+		}
+	}
+}
+
+// subscriberTimeouts is the number of master timeouts for which scripts keep counting the
+// subscribers of an unresponsive node. Those subscribers get their messages if the node catches up.
+const subscriberTimeouts = 10
+
+// dropOrphanedSubscriptions makes the master remove the subscriptions of dead processes. A process
+// that turns out to be alive registers them again.
+func (n *Node) dropOrphanedSubscriptions(ctx context.Context) {
+	v, timeout := n.raft.View(), subscriberTimeouts*n.masterTimeout()
+	for _, process := range n.state.Subscriptions().Processes() {
+		// A peer that this node has not heard from yet may be running any process.
+		alive := process == v.Process || slices.ContainsFunc(v.Peers, func(p raftnode.PeerView) bool {
+			return (p.Process == process || p.Process == 0) && (p.Contact || p.Age < timeout)
+		})
+		if !alive && n.roles.Role().Master {
+			attempt, cancel := context.WithTimeout(ctx, n.masterTimeout())
+			_ = n.users.Execute(attempt, command.SetSubscribers(process, nil)) // the next run retries
+			cancel()
 		}
 	}
 }

@@ -28,7 +28,7 @@ type handler = func(Conn, [][]byte) resp.Value
 
 // Group is the group of commands reserved for Redis Cluster clients. Other clients sometimes
 // send them to detect the server type.
-const Group = "cluster"
+const Group = command.ClusterGroup
 
 func asking(Conn, [][]byte) resp.Value { return resp.OK }
 
@@ -174,6 +174,7 @@ func Commands(src Source) []*command.Spec {
 		sub("keyslot", "key", "O(N) where N is the number of bytes in the key", keySlot, "Returns the hash slot of a key."),
 		sub("countkeysinslot", "slot", "O(N) in the number of keys, or O(1) if none changed since the last call", counts.countKeysInSlot, "Returns the number of keys in a hash slot."),
 		get)
+	cluster.Sub[0].Do.InScript = func(_ *store.Reader, args [][]byte) resp.Value { return keySlot(nil, args) }
 	cluster.Sub = append(cluster.Sub, nodeSpecs(src)...)
 	return []*command.Spec{
 		cluster,

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/store"
 )
 
 // infoSection is one section of INFO: a "# Title" heading followed by "name:value" lines.
@@ -108,10 +109,28 @@ func info(c Conn, args [][]byte) resp.Value {
 	return resp.Verbatim(r.text.String())
 }
 
+// infoInScript implements INFO in a script, which must get the same reply on all nodes. It reports
+// only the fields that follow from the replicated state, and rejects a call that selects none.
+func infoInScript(r *store.Reader, args [][]byte) resp.Value {
+	r.Spend(store.KeyWork * int64(len(args)))
+	var text []string
+	if isRequested(infoSection{name: "server"}, args[1:]) {
+		text = append(text, "# Server\r\nredis_version:"+command.RedisVersion+"\r\n")
+	}
+	if settings := r.System().Settings; isRequested(infoSection{name: "memory"}, args[1:]) {
+		text = append(text, fmt.Sprintf("# Memory\r\nused_memory:%d\r\nmaxmemory:%d\r\nmaxmemory_policy:%s\r\n",
+			r.Used(), settings.MaxMemory, cmp.Or(settings.Policy, "noeviction")))
+	}
+	if text == nil {
+		return resp.Err(resp.ErrScriptCommand)
+	}
+	return resp.Verbatim(strings.Join(text, "\r\n"))
+}
+
 // InfoSpec returns INFO.
 func InfoSpec() *command.Spec {
 	s := command.LocalSpec("info", -1, command.FlagsAnytime, "1.0.0", info).WithDocs("[section [section ...]]", "Returns information and statistics about the node.")
-	s.PerNode = true
+	s.Do.InScript = infoInScript
 	s.Tips = []string{"nondeterministic_output", "request_policy:all_shards", "response_policy:special"}
 	return s
 }

@@ -220,8 +220,8 @@ func (u *Manager) change(ctx context.Context, args []string) error {
 	return forward.InDoubt(u.cfg.FSM.WaitApplied(ctx, index))
 }
 
-// Execute executes an ACL command with the server's own privileges. It returns
-// mastership.ErrNotMaster on a replica.
+// Execute executes an ACL command or an internal operation with the server's own privileges. It
+// returns mastership.ErrNotMaster on a replica.
 func (u *Manager) Execute(ctx context.Context, cmd []string) error {
 	args := make([][]byte, len(cmd))
 	for i, w := range cmd {

@@ -71,6 +71,8 @@ type Hub struct {
 	patterns patternIndex
 	messages uint64 // number of published messages that went through pattern matching
 	budget   bucket // pattern matching budget shared by all subscribers
+
+	changes changeLog
 }
 
 // topic is a channel or pattern that has subscribers.
@@ -225,12 +227,14 @@ func (h *Hub) joinLocked(s *Subscriber, k Kind, name string) *topic {
 		h.active.Store(true)
 	}
 	t.members[s] = struct{}{}
+	h.changes.add(k, t.name)
 	return t
 }
 
 func (h *Hub) leaveLocked(s *Subscriber, k Kind, name string) {
 	t := h.topics[k][name]
 	delete(t.members, s)
+	h.changes.add(k, t.name)
 	if len(t.members) > 0 {
 		return
 	}

@@ -12,6 +12,7 @@ const (
 var Data = Differences{
 	"client":  {"subcommands": "includes subcommands added after Redis 7.0"},
 	"cluster": {"subcommands": "omits subcommands that reconfigure a Redis Cluster"},
+	"module":  {"subcommands": "omits subcommands that load or unload modules"},
 
 	"replicaof": {"flags": "allowed while a node is waiting for its cluster"},
 	"slaveof":   {"flags": "allowed while a node is waiting for its cluster"},
