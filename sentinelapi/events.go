@@ -51,7 +51,8 @@ func Takeover(from Addr, next View) []Message {
 // diff collects the events that describe the change from one view to the next.
 type diff struct {
 	prev, next *View
-	moved      bool // the master's address changed, so all replicas are announced again
+	moved      bool   // the master's address changed, so all replicas are announced again
+	lost       string // ID of the master whose crash caused a failover, or ""
 	list       []Message
 }
 
@@ -65,8 +66,10 @@ func (d *diff) failover(was, is *Node) {
 	lost := old != nil && old.Down
 	master, chosen := d.prev.masterInstance(), d.prev.slaveInstance(is)
 	if lost {
+		d.lost = was.ID
 		quorum := strconv.Itoa(d.next.Quorum)
 		d.add("+sdown", master)
+		d.add("+sdown", d.prev.sentinelInstance(was))
 		d.add("+odown", master, "#quorum", quorum+"/"+quorum)
 	}
 	d.add("+new-epoch", strconv.FormatUint(d.next.Term, 10))
@@ -99,7 +102,11 @@ func (d *diff) switchMaster(was *Node) {
 }
 
 func (d *diff) slaves() {
-	for _, n := range d.next.replicas() {
+	list := d.next.replicas()
+	if i := slices.IndexFunc(list, func(n Node) bool { return d.prev != nil && n.ID == d.prev.Master }); i >= 0 {
+		list = slices.Concat(list[:i], list[i+1:], list[i:i+1]) // the old master comes last
+	}
+	for _, n := range list {
 		d.add("+slave", d.next.slaveInstance(&n))
 	}
 }
@@ -164,10 +171,13 @@ func (d *diff) node(n *Node) {
 		}
 		d.add("+sentinel", d.next.sentinelInstance(n))
 	}
-	if last.Process != 0 && n.Process != 0 && last.Process != n.Process {
+	// Sentinel forgets the old master's run ID at +switch-master, so it misses that restart.
+	if last.Process != 0 && n.Process != 0 && last.Process != n.Process && !last.Deposed {
 		d.add("+reboot", d.next.instanceOf(n))
 	}
 	switch was, is := d.prev.down(last), d.next.down(n); {
+	case n.ID == d.lost: // its Sentinel has been reported already
+		d.add("+sdown", d.next.instanceOf(n))
 	case !was && is:
 		d.both("+sdown", n)
 	case was && !is:

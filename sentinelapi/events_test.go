@@ -47,12 +47,12 @@ func TestDiffReportsNodeChanges(t *testing.T) {
 		"+selected-slave " + named("slave", 2, 1), "-role-change " + named("slave", 2, 1) + " new reported role is master",
 		"+promoted-slave " + named("slave", 2, 1), "+slave-reconf-done " + named("slave", 3, 1),
 		"+failover-end master mymaster 127.0.0.1 17101", "+switch-master mymaster 127.0.0.1 17101 127.0.0.1 17102",
-		"+slave " + named("slave", 1, 2), "+slave " + named("slave", 3, 2),
+		"+slave " + named("slave", 3, 2), "+slave " + named("slave", 1, 2),
 		"switch-master mymaster 127.0.0.1 17101 127.0.0.1 17102", "failover-end master mymaster 127.0.0.1 17101", "selected-slave " + named("slave", 2, 1),
 	}
 	converted := []string{"+convert-to-slave " + named("slave", 1, 2), "+role-change " + named("slave", 1, 2) + " new reported role is slave"}
-	crash := slices.Concat([]string{"+sdown master mymaster 127.0.0.1 17101", "+odown master mymaster 127.0.0.1 17101 #quorum 2/2"},
-		handed[:7], []string{"-odown master mymaster 127.0.0.1 17101"}, handed[7:], []string{"+sdown " + named("slave", 1, 2), "+sdown " + named("sentinel", 1, 2)})
+	crash := slices.Concat([]string{"+sdown master mymaster 127.0.0.1 17101", "+sdown " + named("sentinel", 1, 1), "+odown master mymaster 127.0.0.1 17101 #quorum 2/2"},
+		handed[:7], []string{"-odown master mymaster 127.0.0.1 17101"}, handed[7:], []string{"+sdown " + named("slave", 1, 2)})
 	for name, tt := range map[string]struct {
 		prev, next sentinelapi.View
 		want       []string

@@ -203,8 +203,8 @@ func TestDiffAnnouncesChanges(t *testing.T) {
 
 	toN2 := []sentinelapi.Message{
 		{"+switch-master", "mymaster 127.0.0.1 17101 127.0.0.1 17102"},
-		{"+slave", "slave 127.0.0.1:17101 127.0.0.1 17101 @ mymaster 127.0.0.1 17102"},
 		{"+slave", "slave 127.0.0.1:17103 127.0.0.1 17103 @ mymaster 127.0.0.1 17102"},
+		{"+slave", "slave 127.0.0.1:17101 127.0.0.1 17101 @ mymaster 127.0.0.1 17102"},
 		{"switch-master", "mymaster 127.0.0.1 17101 127.0.0.1 17102"},
 	}
 	tests := []struct {

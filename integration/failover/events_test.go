@@ -162,14 +162,14 @@ func TestSentinelEvents(t *testing.T) {
 	if n == r {
 		other = x
 	}
-	crash := failoverEvents(c, m, n, other, true)
+	crash := slices.Insert(failoverEvents(m, n, other, true), 1, "+sdown "+ms)
 	ms = strings.Replace(ms, fmt.Sprint(" ", m.Port), fmt.Sprint(" ", n.Port), 1)
-	expectEvents(t, "master crash", before, append(crash, "+sdown "+slave(m, n), "+sdown "+ms))
+	expectEvents(t, "master crash", before, append(crash, "+sdown "+slave(m, n)))
 
 	before = marks(onX, onR)
 	m.Start()
 	expectEvents(t, "old master restart", before, []string{
-		"+reboot " + slave(m, n), "-sdown " + slave(m, n), "-sdown " + ms,
+		"-sdown " + slave(m, n), "-sdown " + ms,
 		"+convert-to-slave " + slave(m, n), "+role-change " + slave(m, n) + " new reported role is slave",
 	})
 	c.WaitHealthy(harness.Timeout)
@@ -207,13 +207,13 @@ func checkHandoverEvents(t testing.TB, c *testkit.Cluster, from *testkit.Node, o
 			other = n
 		}
 	}
-	expectEvents(t, "handover", before, append(failoverEvents(c, from, to, other, false),
+	expectEvents(t, "handover", before, append(failoverEvents(from, to, other, false),
 		"+convert-to-slave "+slave(from, to), "+role-change "+slave(from, to)+" new reported role is slave"))
 	return to
 }
 
 // failoverEvents returns the events expected for a failover from one node to another.
-func failoverEvents(c *testkit.Cluster, from, to, other *testkit.Node, crash bool) []string {
+func failoverEvents(from, to, other *testkit.Node, crash bool) []string {
 	moved := fmt.Sprintf("mymaster 127.0.0.1 %d 127.0.0.1 %d", from.Port, to.Port)
 	var events []string
 	if crash {
@@ -225,12 +225,7 @@ func failoverEvents(c *testkit.Cluster, from, to, other *testkit.Node, crash boo
 	if crash {
 		events = append(events, "-odown "+masterName(from))
 	}
-	events = append(events, "+failover-end "+masterName(from), "+switch-master "+moved)
-	for _, n := range c.Nodes {
-		if n != to {
-			events = append(events, "+slave "+slave(n, to))
-		}
-	}
+	events = append(events, "+failover-end "+masterName(from), "+switch-master "+moved, "+slave "+slave(other, to), "+slave "+slave(from, to))
 	return append(events, "switch-master "+moved, "failover-end "+masterName(from), "selected-slave "+slave(to, from))
 }
 

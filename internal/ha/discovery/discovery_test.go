@@ -227,7 +227,7 @@ func TestEventsFollowTheLog(t *testing.T) {
 	if got := channels(l.after(viewWithMaster("", 6))); got != "" {
 		t.Errorf("while there is no master: %s", got)
 	}
-	if got := l.after(viewWithMaster("n3", 6)); channels(got) != "+sdown +odown "+failover+" -odown "+switched+" +sdown +sdown" || got[2] != "+new-epoch 6" {
+	if got := l.after(viewWithMaster("n3", 6)); channels(got) != "+sdown +sdown +odown "+failover+" -odown "+switched+" +sdown" || got[3] != "+new-epoch 6" {
 		t.Errorf("new master: %q", got)
 	}
 	n.applyEntry("n1", 7)
