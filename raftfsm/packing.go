@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"slices"
 
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -132,15 +134,16 @@ func (t *part) measure() (sum, largest int) {
 	return sum, largest
 }
 
-// dropDisconnected rejects the blocking commands in f whose clients have disconnected, because an
-// element popped for them would be lost. f must not have been sent.
+// dropDisconnected removes the blocking commands in f whose clients have disconnected, because an
+// element popped for them would be lost. They end in doubt, so that their connections execute
+// nothing else. f must not have been sent.
 func (p *Proposer) dropDisconnected(f *proposal) {
 	f.parts = slices.DeleteFunc(f.parts, func(t part) bool {
 		waits := t.batch.Requests[t.from].MayWait()
 		if !waits || t.batch.Abandoned == nil || !t.batch.Abandoned() {
 			return false
 		}
-		p.reject(t)
+		t.end(command.InDoubt, resp.Err(resp.ErrInDoubt))
 		return true
 	})
 }

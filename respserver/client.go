@@ -221,7 +221,7 @@ const closeTimeout = time.Second
 func (c *client) finish() {
 	c.pushes.stop()
 	c.out.Drain(closeTimeout)
-	if (c.disconnect || c.lc.is(stateLinger) || c.srv.drain.active.Load()) && c.sock.CloseWrite() {
+	if (c.disconnect || c.lc.is(stateLinger) || c.srv.drain.active.Load() || c.missedPromotion()) && c.sock.CloseWrite() {
 		c.srv.unregister(c)
 		c.srv.linger(c.sock)
 	}

@@ -47,11 +47,12 @@ func TestMasterIsConfirmed(t *testing.T) {
 	}
 
 	r.node.loseTerm(errNotMaster)
-	p.want("ROLE", "[slave  :0 connect :7]")
-	p.want("HELLO", hello("replica"))
-	if got := p.do("INFO replication"); !strings.Contains(got, "role:slave\r\nmaster_host:\r\nmaster_port:0\r\nmaster_link_status:down\r\n") {
+	p.send("ROLE", "HELLO", "INFO replication", "PING") // PING keeps the connection from being drained
+	p.wantAll("[slave  :0 connect :7]", hello("replica"))
+	if got := formatReply(p.read()); !strings.Contains(got, "role:slave\r\nmaster_host:\r\nmaster_port:0\r\nmaster_link_status:down\r\n") {
 		t.Errorf("INFO replication: %s", got)
 	}
+	p.wantAll("PONG")
 
 	r.node.setRole(topology.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true})
 	p.want("ROLE", "[slave 10.0.0.1 :6380 connected :7]")
@@ -181,7 +182,6 @@ func TestBlockedConnectionsCanBeWoken(t *testing.T) {
 	other.want("CLIENT UNBLOCK 1", ":0")
 	block()
 	r.CloseClients()
-	p.wantAll("!UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)")
 	p.wantClosed()
 	other.wantClosed()
 }

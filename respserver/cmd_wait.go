@@ -49,7 +49,16 @@ func waitCommand(c *client, args [][]byte) resp.Value {
 		return resp.Err(err)
 	}
 	n, err := waitFor(c, want, args[2], resp.ErrWaitReplica)
-	return resp.ErrOr(err, resp.Int(n))
+	return c.waitReply(err, resp.Int(n))
+}
+
+// waitReply returns the reply to WAIT or WAITAOF. As with other blocking commands, there is none if
+// the connection closes during the wait, so that libraries retry instead of reporting an error.
+func (c *client) waitReply(err error, reply resp.Value) resp.Value {
+	if c.lc.closing {
+		return resp.None
+	}
+	return resp.ErrOr(err, reply)
 }
 
 // waitInScript implements WAIT in a script, where it does not block. It reports no replicas,
@@ -77,7 +86,7 @@ func waitAOF(c *client, args [][]byte) resp.Value {
 		return resp.Err(resp.ErrNotPositive)
 	}
 	n, err := waitFor(c, want, args[3], resp.ErrWaitAOFReplica)
-	return resp.ErrOr(err, resp.Array(resp.One, resp.Int(n)))
+	return c.waitReply(err, resp.Array(resp.One, resp.Int(n)))
 }
 
 // writtenIndex returns a log index that covers all of a client's completed writes.
@@ -156,24 +165,15 @@ func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, rejec
 		case <-expired:
 			return n, nil
 		case why := <-woken:
+			if why == wakeError {
+				return n, resp.ErrUnblocked
+			}
 			c.lc.closing = c.lc.closing || why.closes()
-			return n, why.reply()
+			return n, nil
 		case <-c.lc.ctx.Done():
-			return n, resp.ErrForceUnblocked
+			c.lc.closing = true
+			return n, nil
 		}
 	}
 	return n, nil
-}
-
-// reply returns the error for a command that was woken early, or nil if the command should reply as
-// if it had timed out.
-func (w wakeup) reply() error {
-	switch w {
-	case wakeTimeout:
-		return nil
-	case wakeError:
-		return resp.ErrUnblocked
-	default:
-		return resp.ErrForceUnblocked
-	}
 }

@@ -143,19 +143,24 @@ func (c *client) reject(e *entry, err error, muted bool) {
 			err = resp.ExecAborted(err)
 		}
 	}
-	reply := resp.Err(err)
+	reply := c.explainRejection(resp.Err(err))
 	c.srv.activity.CountError(resp.Error(reply.Bytes()))
-	c.sendReply(c.withOutageReason(reply), muted)
+	c.sendReply(reply, muted)
 }
 
-// withOutageReason appends the cause of an outage to READONLY and MASTERDOWN errors. That is safe
-// because clients match only on the error prefix.
-func (c *client) withOutageReason(reply resp.Value) resp.Value {
-	if c.srv.cfg.Outage == nil || !reply.IsError() {
+// explainRejection returns the reply to a command that was not executed. Lower layers reject with
+// READONLY whenever the log does not take a command, but a master must never send that error,
+// because clients would conclude that it is a replica. On other nodes, the cause of an outage is
+// appended to READONLY and MASTERDOWN, which is safe because clients match only on the prefix.
+func (c *client) explainRejection(reply resp.Value) resp.Value {
+	if !reply.IsError() {
 		return reply
 	}
 	text := resp.Error(reply.Bytes())
-	if text != resp.ErrReadOnly && text != resp.ErrMasterDown {
+	if text == resp.ErrReadOnly && !c.lc.is(stateClosing) && c.state.confirmedRole().Master {
+		return resp.Err(resp.ErrNotProposed)
+	}
+	if c.srv.cfg.Outage == nil || text != resp.ErrReadOnly && text != resp.ErrMasterDown {
 		return reply
 	}
 	if why := c.srv.cfg.Outage(); why != "" {

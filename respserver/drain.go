@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/frontend/clientconn"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // During a handover, clients must reconnect to the new master. To avoid losing commands, the node
 // closes each connection right after a reply. Most clients wait for a reply before they send the
-// next command, so no command is in flight at that point.
+// next command, so no command is in flight at that point. A promoted replica disconnects its
+// clients in the same way.
 
 const drainPolls = 4
 
@@ -31,9 +33,61 @@ func (s *Server) StartDrain() {
 // for connections running a membership change, which itself waits for the handover. seen is an
 // earlier result of IdleTimes, or nil.
 func (s *Server) WaitDrained(ctx context.Context, quiet time.Duration, seen IdleTimes) bool {
+	return s.awaitClosed(ctx, quiet, seen, func(c *client) bool {
+		return !c.survivesStepDown() || s.drain.clusterClients.Load() && c.info.psync.Load() == nil
+	})
+}
+
+// DrainReplicaClients drains the connections of clients that still take this master for a replica.
+// Call it after a promotion. Sentinel disconnects such clients too, and libraries that cache a
+// server's role depend on it. Connections that are still open when ctx is canceled are closed after
+// their in-flight commands.
+func (s *Server) DrainReplicaClients(ctx context.Context, quiet time.Duration) {
+	seen := s.IdleTimes()
+	for c, t := range seen {
+		if c.lc.idleFor(s.tick.Load()) > 1 { // close it before the new master is announced
+			seen[c] = idleTime{t.pipelines, t.since - quiet}
+		}
+	}
+	if s.awaitClosed(ctx, quiet, seen, (*client).missedPromotion) {
+		return
+	}
+	for _, c := range s.clients() {
+		if c.missedPromotion() {
+			c.lc.closeLingering()
+		}
+	}
+}
+
+// servesAsReplica reports whether a node with this role treats all clients as a Redis replica does.
+// A forwarding replica differs from a master only for those clients that ask for its role.
+func servesAsReplica(r *topology.Role) bool { return r.LinkUp && !r.ActsAsMaster() }
+
+// markReplicaClients covers the clients that connected while this replica knew of no master.
+func (s *Server) markReplicaClients(all []*client) {
+	if s.cfg.Roles == nil {
+		return
+	}
+	if role := s.cfg.Roles.Role(); servesAsReplica(&role) {
+		for _, c := range all {
+			c.lc.sawReplica.Store(true)
+		}
+	}
+}
+
+// missedPromotion reports whether the client knows this node as a replica, although the node now
+// reports itself as master. Redis Cluster clients are exempt, because they follow redirections.
+func (c *client) missedPromotion() bool {
+	return c.lc.sawReplica.Load() && !c.cluster && c.srv.cfg.Roles != nil &&
+		c.srv.cfg.Roles.Role().Master && c.srv.primacy().Writable() && !c.info.survivesFence()
+}
+
+// awaitClosed closes the matching connections as they become idle. It returns true once none is
+// left, or false if ctx is canceled.
+func (s *Server) awaitClosed(ctx context.Context, quiet time.Duration, seen IdleTimes, match func(*client) bool) bool {
 	for {
 		var left int
-		if seen, left = s.closeIdle(seen, quiet); left == 0 {
+		if seen, left = s.closeIdle(seen, quiet, match); left == 0 {
 			return true
 		}
 		if !clock.Sleep(ctx, quiet/drainPolls) {
@@ -80,15 +134,15 @@ func (s *Server) IdleTimes() IdleTimes {
 	return seen
 }
 
-// closeIdle closes the connections that have been idle for long enough. It returns the connections
-// to check again and the number of connections that the drain is still waiting for. A connection
-// with unsent replies does not count as idle, because closing it would make the client repeat the
-// command.
-func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes, left int) {
+// closeIdle closes the matching connections that have been idle for long enough. It returns the
+// connections to check again and the number of connections that the drain is still waiting for. A
+// connection with unsent replies does not count as idle, because closing it would make the client
+// repeat the command.
+func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration, match func(*client) bool) (next IdleTimes, left int) {
 	next = make(IdleTimes)
 	at := now()
 	for _, c := range s.clients() {
-		if c.survivesStepDown() && (!s.drain.clusterClients.Load() || c.info.psync.Load() != nil) {
+		if !match(c) {
 			continue
 		}
 		if !c.info.changingMembers.Load() {
@@ -115,7 +169,8 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes,
 
 // shouldDrain reports whether the connection must close once its pending replies are sent.
 func (c *client) shouldDrain() bool {
-	return c.srv.drain.active.Load() && !c.survivesStepDown() && !c.info.inTransaction() && !c.info.inHandshake() && c.in.rd.Buffered() == 0 && !c.sock.HasUnread()
+	draining := c.srv.drain.active.Load() && !c.survivesStepDown() || c.missedPromotion()
+	return draining && !c.info.inTransaction() && !c.info.inHandshake() && c.in.rd.Buffered() == 0 && !c.sock.HasUnread()
 }
 
 // CloseHeld closes the connections held since StartDrain without executing any of their commands.

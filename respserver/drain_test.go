@@ -376,3 +376,53 @@ func TestClientsOfTheFormerMasterAreClosed(t *testing.T) {
 	pooled.want("SET a 1", readOnly)
 	pooled.wantClosed()
 }
+
+// P8: a promoted replica closes each connection at a point where no command fails, and keeps those
+// that it accepted as master.
+func TestPromotionDrainsReplicaClients(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	r.node.setRole(topology.Role{LinkUp: true})
+	idle, tx, stuck := r.dial(t), r.dial(t), r.dial(t)
+	idle.want("GET a", "null")
+	tx.want("MULTI", "OK")
+	stuck.want("MULTI", "OK")
+	r.node.setRole(topology.Role{Master: true, LinkUp: true}) // a successor still reports the old master
+	late := r.dial(t)
+	late.want("SET a 1", "OK")
+
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() { defer close(done); r.DrainReplicaClients(ctx, quietPeriod) }()
+	idle.wantClosed()
+	tx.want("GET a", "QUEUED")
+	tx.want("EXEC", "[1]")
+	tx.wantClosed()
+	stuck.want("GET a", "QUEUED")
+	cancel()
+	<-done
+	stuck.wantClosed()
+	late.want("GET a", "1")
+}
+
+// P8: a forwarding replica already acts as master, so its promotion affects only the clients that
+// have asked for its role.
+func TestPromotionKeepsForwardedClients(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	r.node.setRole(topology.Role{LinkUp: true, Forward: true})
+	plain := r.dial(t)
+	plain.want("PING", "PONG")
+	var informed []*peer
+	for _, line := range []string{"ROLE", "HELLO", "INFO"} {
+		p := r.dial(t)
+		p.do(line)
+		informed = append(informed, p)
+	}
+	r.node.setRole(topology.Role{Master: true})
+	r.DrainReplicaClients(t.Context(), quietPeriod)
+	for _, p := range informed {
+		p.wantClosed()
+	}
+	plain.want("SET a 1", "OK")
+}

@@ -261,7 +261,8 @@ func TestStepDownCompletesAllRequests(t *testing.T) {
 	replica.want("GET unsent", "null")
 	replica.want("ROLE", "[slave  :0 connect :0]")
 	w.reelect(t)
-	replica.want("SET a 1", "OK") // connections to a replica survive its promotion
+	replica.want("SET a 1", "OK")
+	replica.wantClosed() // ROLE has told this client that the node is a replica
 }
 
 // When Raft definitively rejects an entry, its commands are rejected in order, later commands do
@@ -275,11 +276,11 @@ func TestRaftRejectionsAreDefinite(t *testing.T) {
 			p := w.dial(t)
 			w.loop.Fail(fault)
 			p.send("SET a 1", "GET a", "WATCH a", "MULTI", "INCR b", "GET b", "EXEC")
-			p.wantAll(readOnly, readOnly, "OK", "OK", "QUEUED", "QUEUED", "[:1 1]")
+			p.wantAll(notProposed, notProposed, "OK", "OK", "QUEUED", "QUEUED", "[:1 1]")
 			p.want("GET a", "null")
 			w.loop.Fail(fault)
 			p.send("KEYS *", "MULTI", "INCR b", "SELECT 3", "EXEC", "GET b")
-			p.wantAll("[b]", "OK", "QUEUED", "QUEUED", readOnly, "1")
+			p.wantAll("[b]", "OK", "QUEUED", "QUEUED", notProposed, "1")
 		})
 	}
 }
@@ -299,7 +300,7 @@ func TestDroppedEntriesTimeOut(t *testing.T) {
 	p.send("SELECT 2", "SET a 1", "ECHO x", "CLIENT REPLY OFF", "SET b 1")
 	<-dropping.dropped
 	w.resumeTimeouts()
-	p.wantAll("OK", inDoubtTimeout, "x", readOnly, readOnly)
+	p.wantAll("OK", inDoubtTimeout, "x", notProposed, notProposed)
 	p.wantClosed()
 }
 

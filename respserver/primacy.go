@@ -26,6 +26,9 @@ func (s *Server) primacy() *primacy.State {
 func (c *client) ReportedRole() (r topology.Role, leader bool, state *primacy.State) {
 	r = c.state.confirmedRole()
 	state = c.srv.primacy() // after the confirmation, so that it includes any committed fence
+	if !r.Master || !state.Writable() {
+		c.lc.sawReplica.Store(true)
+	}
 	if !r.Master || state.Writable() {
 		return r, r.Master, state
 	}

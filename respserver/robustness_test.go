@@ -218,7 +218,7 @@ func TestConfigSetInDoubt(t *testing.T) {
 				})
 				p := r.dial(t)
 				p.send("SET a 1", "CONFIG SET timeout 5", "SET a 2", "GET a")
-				p.wantAll("OK", inDoubt, readOnly, readOnly)
+				p.wantAll("OK", inDoubt, notProposed, notProposed)
 				p.wantClosed()
 				r.dial(t).want("GET a", "1")
 			})

@@ -472,7 +472,7 @@ func (c *client) encode(from, to int) {
 			s.reply = c.redirectReply(s)
 		}
 		if s.rejected {
-			s.reply = c.withOutageReason(s.reply)
+			s.reply = c.explainRejection(s.reply)
 		}
 		if s.call.entry != nil {
 			if s.call.Spec.Publishes() {

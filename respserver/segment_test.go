@@ -20,6 +20,7 @@ import (
 
 const (
 	readOnly       = "!READONLY You can't write against a read only replica."
+	notProposed    = "!TRYAGAIN Not executed: the master could not add the command to its log"
 	inDoubtTimeout = "!INDOUBT timed out waiting for a quorum to commit the command; it may or may not have been executed"
 	inDoubt        = "!INDOUBT leadership was lost during replication; the command may or may not have been executed"
 	masterDown     = "!MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry."
@@ -290,21 +291,25 @@ func TestInDoubtClosesTheConnection(t *testing.T) {
 	p := r.dial(t)
 	r.node.setOutcome(command.InDoubt)
 	p.send("SET a 1", "GET a", "KEYS *", "SET a 2", "PING", "EXEC")
-	p.wantAll(inDoubt, inDoubt, readOnly, readOnly, readOnly, "!EXECABORT Transaction discarded because of: "+readOnly[1:])
+	p.wantAll(inDoubt, inDoubt, notProposed, notProposed, notProposed, "!EXECABORT Transaction discarded because of: "+readOnly[1:])
 	p.wantClosed()
 	if got := r.node.batchSizes(); len(got) != 1 {
 		t.Errorf("batches %v: something was submitted after INDOUBT", got)
 	}
 }
 
-// A definite rejection by the log leaves the connection open.
+// A definite rejection by the log leaves the connection open. The error is READONLY only if the node
+// is no longer the master.
 func TestRejectedWritesKeepConnectionOpen(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	r.node.setOutcome(command.Rejected)
 	p.send("SET a 1", "SET a 2")
-	p.wantAll(readOnly, readOnly)
+	p.wantAll(notProposed, notProposed)
+	r.node.loseTerm(errNotMaster)
+	p.want("SET a 1", readOnly)
+	r.node.loseTerm(nil)
 	r.node.setOutcome(command.Pending)
 	p.want("GET a", "null")
 }

@@ -241,6 +241,7 @@ func (s *Server) newClient(ctx context.Context, sock *clientconn.Socket, cluster
 	if s.cfg.Roles != nil {
 		c.state.role = s.cfg.Roles.Role()
 		c.misrouted = c.state.role.MistakenForMaster
+		c.lc.sawReplica.Store(servesAsReplica(&c.state.role))
 	}
 	c.lc.init(context.WithoutCancel(ctx), sock, s.tick.Load())
 	c.out.Init(sock, s.outputs)
@@ -327,6 +328,7 @@ func (s *Server) housekeep(ctx context.Context) {
 		if len(all) > 0 {
 			quiet = 0
 		}
+		s.markReplicaClients(all)
 		for _, c := range all {
 			s.enforceTimeouts(c, tick, runtime)
 			c.parkIfIdle(tick)

@@ -42,7 +42,6 @@ func states() map[string]connState {
 				p.wantAll("OK")
 				eventually(t, "the client is blocked", func() bool { return r.Stats().Blocked == 1 })
 			},
-			answers: []string{"!UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"},
 		},
 		"waiting for the log": {
 			enter: func(t *testing.T, r *testServer, p *peer) {

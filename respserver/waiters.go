@@ -39,6 +39,9 @@ func (c *client) await(s *step) {
 	switch {
 	case c.seg.inDoubt: // the command may still have been committed and may now be blocked
 		c.srv.cancelWaiter(x)
+		if c.sock.HungUp() { // as in Redis, a client that leaves while blocked gets no reply
+			s.reply, c.lc.closing = resp.None, true
+		}
 		return
 	case s.reply.Kind() != resp.KindNone:
 		return

@@ -1,7 +1,9 @@
 package respserver_test
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"runtime"
 	"slices"
 	"strings"
@@ -315,5 +317,22 @@ func TestDrainClosesBlockedClients(t *testing.T) {
 	p.wantClosed()
 	if n := w.store.WaiterCount(); n != 0 {
 		t.Errorf("%d waiters remain", n)
+	}
+}
+
+// As in Redis, a client that closes its sending side during a blocking pop gets no reply, even if
+// the command has not reached the log yet. BullMQ workers shut down in this way.
+func TestHalfClosedBlockingPopGetsNoReply(t *testing.T) {
+	t.Parallel()
+	w := startFullStack(t)
+	for range 200 {
+		c := testkit.MustDial(t, w.addr)
+		if err := errors.Join(c.Send("BZPOPMIN", "marker", "0"), c.CloseWrite()); err != nil {
+			t.Fatal(err)
+		}
+		if r, err := c.Read(); !errors.Is(err, io.EOF) {
+			t.Fatalf("got %v, %v; want the connection to close", r, err)
+		}
+		_ = c.Close()
 	}
 }

@@ -279,7 +279,7 @@ func (w *writer) target(ctx context.Context) (t target, err error) {
 }
 
 // retryableCodes are the prefixes of the errors after which a command can be retried.
-var retryableCodes = []string{"READONLY", "INDOUBT", "MASTERDOWN", "LOADING", "CLUSTERDOWN", "TRYAGAIN", "UNBLOCKED"}
+var retryableCodes = []string{"READONLY", "INDOUBT", "MASTERDOWN", "LOADING", "CLUSTERDOWN", "TRYAGAIN"}
 
 // isRetryable reports whether a retry, possibly on another node, may succeed.
 func isRetryable(err error) bool {

@@ -57,6 +57,7 @@ type base struct {
 	tickDue  chan struct{} // wakes the proposer to check for expired keys
 	reapDue  chan struct{} // wakes reapWaiters
 	restored chan struct{} // wakes precompileScripts
+	promoted chan struct{} // wakes drainReplicaClients
 }
 
 func newBase(cfg *Config, later *Node) (*base, error) {
@@ -108,6 +109,7 @@ func newBase(cfg *Config, later *Node) (*base, error) {
 			Limit: func() config.OutputLimit { return settings.Config().ClientOutputBufferLimit.Replica },
 		}),
 		tickDue: make(chan struct{}, 1), reapDue: make(chan struct{}, 1), restored: make(chan struct{}, 1),
+		promoted: make(chan struct{}, 1),
 	}, nil
 }
 

@@ -137,6 +137,7 @@ func (n *Node) run(ctx context.Context) error {
 	inner.start("ticks", func(ctx context.Context) error { return n.proposer.RunTicks(ctx, n.tickDue) })
 	inner.start("establish", n.controller.RunEstablisher)
 	inner.start("roles", n.runRoles)
+	inner.start("promotions", n.drainReplicaClients)
 	inner.start("member sync", n.memberSync.Run)
 	inner.start("waiters", n.reapWaiters)
 	inner.start("users", n.users.Run)

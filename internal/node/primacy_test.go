@@ -197,6 +197,22 @@ func TestFenceDisconnectsOnlyApplications(t *testing.T) {
 	}
 }
 
+// P8: a client that saw the master of a read-only cluster as a replica is disconnected when the
+// cluster starts to accept writes, so that it reads the role again.
+func TestTakeoverDisconnectsReplicaClients(t *testing.T) {
+	t.Parallel()
+	m := single(t)
+	setPhase(t, []*member{m}, primacy.Following)
+	application, operator := m.dial(), m.dial()
+	application.MustDo(t, "ROLE")
+	replyText(t, operator, "ROLE", "IMPORT CUTOVER nosuch")
+	setPhase(t, []*member{m}, primacy.Primary)
+	if err := application.WaitClosed(soon); err != nil {
+		t.Error(err)
+	}
+	operator.MustDo(t, "SET", "k", "v")
+}
+
 // A rollback and a promotion both need the data of a cluster that is already fenced.
 func TestFencedClusterFeedsReplicas(t *testing.T) {
 	t.Parallel()

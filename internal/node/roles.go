@@ -55,9 +55,23 @@ func (n *Node) runRoles(ctx context.Context) error {
 	return n.controller.Run(ctx)
 }
 
+// drainReplicaClients disconnects the clients that know this node as a replica whenever it starts
+// to report itself as master.
+func (n *Node) drainReplicaClients(ctx context.Context) error {
+	for wake.Wait(ctx, n.promoted) {
+		limited, cancel := context.WithTimeout(ctx, n.settings.Config().HandoverHold)
+		n.data.DrainReplicaClients(limited, failover.IdleThreshold)
+		cancel()
+	}
+	return nil
+}
+
 // closeStaleConns closes the connections that this node can no longer serve correctly. It checks on
 // every refresh, because clients may connect or enable tracking at any time.
 func (n *Node) closeStaleConns(prev, cur *failover.State) {
+	if cur.Master() && !prev.Master() {
+		wake.Notify(n.promoted)
+	}
 	for i := range cur.View.Peers {
 		if p := &cur.View.Peers[i]; !p.Contact {
 			n.relay.Disconnect(p.ID)

@@ -295,6 +295,9 @@ func (n *Node) followPrimacy() {
 	}
 	n.primacy = cur
 	n.data.PrimacyChanged(prev, cur)
+	if cur.Writable() && !prev.Writable() {
+		wake.Notify(n.promoted)
+	}
 	n.roles.Notify()
 }
 

@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// idleThreshold is how long a client must be idle before it is disconnected after a handover.
-	idleThreshold = 20 * time.Millisecond
+	// IdleThreshold is how long a client must be idle before it is disconnected after a handover or
+	// a promotion.
+	IdleThreshold = 20 * time.Millisecond
 	// settleTimeout limits the time spent determining the master after a failed handover.
 	// AwaitTransferEnd has its own, shorter timeout.
 	settleTimeout = 10 * time.Second
@@ -177,7 +178,7 @@ func (h *handover) awaitMaster(ctx context.Context) (term uint64, err error) {
 		defer close(done)
 		term, err = h.conn.AwaitMaster(ctx)
 	})
-	poll := time.NewTicker(idleThreshold)
+	poll := time.NewTicker(IdleThreshold)
 	defer poll.Stop()
 	for {
 		select {
@@ -249,14 +250,14 @@ func (h *handover) moveClients(ctx context.Context) {
 	concealed, end := context.WithTimeout(ctx, s.roles.masterTimeout()/2)
 	defer end()
 	s.cfg.Clients.StartDrain()
-	gone := s.cfg.Clients.WaitDrained(concealed, idleThreshold, h.idle)
-	clock.Sleep(ctx, idleThreshold/2) // let the last replies arrive
+	gone := s.cfg.Clients.WaitDrained(concealed, IdleThreshold, h.idle)
+	clock.Sleep(ctx, IdleThreshold/2) // let the last replies arrive
 	// Disconnecting the held clients is safe: they will ask for the master's address, and that
 	// query blocks.
 	s.cfg.Clients.CloseHeld()
 	h.announce(ctx)
 	if !gone {
-		s.cfg.Clients.WaitDrained(ctx, idleThreshold, nil)
+		s.cfg.Clients.WaitDrained(ctx, IdleThreshold, nil)
 	}
 }
 
@@ -294,6 +295,6 @@ func (h *handover) announce(ctx context.Context) {
 	// Peers keep reporting this node as master until this node learns of the new one.
 	for s.cfg.Raft.View().Leader == "" && clock.Sleep(ctx, pollInterval) {
 	}
-	clock.Sleep(ctx, idleThreshold/2) // give the peers time to notice as well
+	clock.Sleep(ctx, IdleThreshold/2) // give the peers time to notice as well
 	s.cfg.Raft.EndStayVisible()
 }

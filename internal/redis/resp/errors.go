@@ -291,6 +291,9 @@ const (
 	// ErrCommitTimeout means that a command was not committed in time, although the node is still
 	// the leader.
 	ErrCommitTimeout = Error("INDOUBT timed out waiting for a quorum to commit the command; it may or may not have been executed")
+	// ErrNotProposed means that the master could not add a command to the log, for example because
+	// an earlier command on the connection is in doubt.
+	ErrNotProposed = Error("TRYAGAIN Not executed: the master could not add the command to its log")
 	// ErrInternal is the reply to a command that panicked. The command's changes have been rolled
 	// back.
 	ErrInternal = Error("ERR internal error")

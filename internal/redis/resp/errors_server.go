@@ -16,7 +16,6 @@ const (
 	ErrMaxAge         = Error("ERR maxage is not an integer or out of range")
 	ErrUnblockReason  = Error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
 	ErrUnblocked      = Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
-	ErrForceUnblocked = Error("UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)")
 	ErrCaching        = Error("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled")
 	ErrNoCluster      = Error("ERR This instance has cluster support disabled")
 	ErrTimeout        = Error("ERR timeout is not an integer or out of range")
