@@ -103,6 +103,7 @@ invalid arguments. Newer behavior is compared with Redis 7.2, Redis 8 or Valkey 
 	writeCommands(t, &b)
 	writeReplies(t, &b)
 	b.WriteString(streamDifferences)
+	writeFailover(&b)
 	writeDescriptions(&b)
 	testkit.CheckDocument(t, "reference/compatibility.md", b.String(), *rewrite)
 }
@@ -230,6 +231,24 @@ The following behavior differs from Redis:
 - Changing a consumer group, as XACK does, invalidates the stream in client-side caches.
 - NOGROUP errors truncate key and group names that are longer than 8 bytes.
 `
+
+// writeFailover lists the differences that the failover transcript test accepts.
+func writeFailover(b *bytes.Buffer) {
+	b.WriteString(`
+## Differences in a failover
+
+A test records what Redis and Sentinel send on idle, subscribed, tracking and blocked connections
+and on those in a transaction, to every server and Sentinel, during a crash and SENTINEL FAILOVER.
+Holdfast closes the same connections and publishes the same events in the same order, except as
+follows:
+
+| difference | reason |
+| --- | --- |
+`)
+	for _, d := range reference.Failover {
+		fmt.Fprintf(b, "| %s | %s |\n", cell(d.What), cell(d.Why))
+	}
+}
 
 // writeDescriptions lists the differences between Holdfast's COMMAND output and redis-server's.
 func writeDescriptions(b *bytes.Buffer) {

@@ -1,0 +1,52 @@
+package reference
+
+// FailoverDifference is a way in which clients see a failover differently than with Redis Sentinel.
+type FailoverDifference struct {
+	// Redis and Holdfast are regular expressions for the transcript lines that only that system
+	// has. Both are empty for a difference that the transcript does not show.
+	Redis, Holdfast string
+	What, Why       string
+}
+
+// Failover lists the differences from the transcripts in integration/testdata/failover. The list
+// is published in docs/reference/compatibility.md.
+var Failover = []FailoverDifference{
+	{
+		Redis: `^other replica, .*: closed$`, Holdfast: `^other replica, .*: [+*>][^,]*$`,
+		What: "A replica that remains a replica keeps its connections.",
+		Why: "Its role does not change, and it never discards data to follow the new master. " +
+			"Closing the connections would only interrupt reads, subscriptions and forwarded commands.",
+	},
+	{
+		Redis: `^order: the old master .* after `, Holdfast: `^order: the old master .* before `,
+		What: "In a planned failover, the old master closes its connections before `+switch-master`, not about 10 s later.",
+		Why:  "Redis acknowledges writes in that interval and then discards them.",
+	},
+	{
+		Redis: `^event: -role-change slave OLD `,
+		What:  "No `-role-change` event reports the old master as master after `+switch-master`.",
+		Why:   "The old master never claims that role again.",
+	},
+	{
+		Redis: `^event: \+(vote-for-leader|failover-state-\S+|slave-reconf-(sent|inprog)) `,
+		What:  "`+vote-for-leader`, `+failover-state-*`, `+slave-reconf-sent` and `+slave-reconf-inprog` are not published.",
+		Why:   "They report Sentinel's internal steps. One Raft election replaces all of these steps.",
+	},
+	{
+		Holdfast: `^event: (switch-master|failover-end|selected-slave) `,
+		What:     "`switch-master`, `failover-end` and `selected-slave` are also published without the plus sign.",
+		Why:      "Some libraries subscribe to these names by mistake.",
+	},
+	{
+		What: "Every node publishes the events of the Sentinel that leads a failover, all at once after the failover. None publishes `+config-update-from`.",
+		Why:  "The events are derived from the log, so a client can use the new master as soon as it receives any of them.",
+	},
+	{
+		What: "Before it closes a connection, a running node answers the commands in flight and gives an open transaction up to `handover-hold` to finish.",
+		Why:  "No command may fail or run twice in a planned failover.",
+	},
+	{
+		What: "With `replica-mode forward`, the promoted replica closes only the connections that have learned its role from ROLE, INFO or HELLO.",
+		Why:  "The other clients already use the node as a master.",
+	},
+}
