@@ -25,6 +25,8 @@ const (
 	crashKey         = "secret-key"
 	crashValue       = "secret-value"
 	pausedMessage    = "node crashed twice on the same request"
+	// In the same build, this variable makes a node's first pause last five minutes.
+	longPauseVariable = "FAULT_LONG_PAUSE"
 )
 
 // startCrashing starts a cluster in which the nodes with the given indexes crash on a write to
@@ -37,6 +39,7 @@ func startCrashing(t *testing.T, opts testkit.ClusterOptions, crashing ...int) *
 		if slices.Contains(crashing, i) {
 			n.Setenv(crashKeyVariable, crashKey)
 		}
+		n.Setenv(longPauseVariable, "1")
 		n.Start()
 	}
 	c.WaitHealthy(harness.Timeout)
@@ -329,7 +332,13 @@ func TestRecoverFromSurvivorOfFatalRequest(t *testing.T) {
 	makeMaster(t, c, 2)
 	sendFatal(t, survivor)
 	superviseUntilPaused(t, c.Nodes[:2]...)
-	testkit.Eventually(t, harness.Timeout, "status suggests the remedy", func() error {
+	// Paused nodes keep acknowledging entries until their queues are full.
+	testkit.Eventually(t, 3*harness.Timeout, "status suggests the remedy", func() error {
+		for range 50 {
+			if r, err := harness.Query(survivor, "INCR", "filler"); err != nil || r.Err() != nil {
+				break
+			}
+		}
 		out, _, _ := runCrashing(t, "status", "--server", survivor.Addr())
 		return testkit.Check(bytes.Contains(out, []byte(`"holdfast recover" on n3`)), "%s", out)
 	})
@@ -369,6 +378,29 @@ func makeMaster(t *testing.T, c *testkit.Cluster, i int) {
 		}
 		return testkit.Check(at == i, "the master is %s", c.Nodes[at].ID)
 	})
+}
+
+// P8: a follower that is killed twice during a request that the other nodes apply retries the
+// request within seconds, and the cluster becomes healthy without an operator.
+func TestNodeKilledTwiceRetriesSoon(t *testing.T) {
+	t.Parallel()
+	c := startCrashing(t, testkit.ClusterOptions{})
+	at := c.WaitMaster(harness.Timeout)
+	n := c.Nodes[(at+1)%3]
+	n.Kill9()
+	harness.NewRetryClient(t, c).MustDo(t, "SET", crashKey, crashValue)
+	n.Setenv(longPauseVariable, "")
+	n.Setenv(crashKeyVariable, crashKey)
+	for range 2 {
+		n.Start()
+		n.WaitExit(harness.Timeout)
+	}
+	n.Setenv(crashKeyVariable, "")
+	n.Start()
+	c.WaitHealthy(harness.Timeout)
+	if !n.LogContains(pausedMessage, "retry_in=2s") {
+		t.Errorf("the node did not pause:\n%s", n.Tail(2000))
+	}
 }
 
 // A lone node pauses after being killed twice while executing a harmless request. It can then be

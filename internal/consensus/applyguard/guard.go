@@ -29,6 +29,20 @@ var (
 	ErrStopped   = errors.New("the node stopped while paused at a request that previously crashed it")
 )
 
+// Backoff sets how long the state machine pauses before it retries a fatal request.
+type Backoff struct {
+	First time.Duration // after the second crash; each further crash multiplies the pause by four
+	Max   time.Duration
+}
+
+func (b Backoff) after(crashes uint64) time.Duration {
+	pause := b.First
+	for ; crashes > 2 && pause < b.Max; crashes-- {
+		pause *= 4
+	}
+	return min(pause, b.Max)
+}
+
 // Guard tracks the state machine's position in the log. The position is written to a shared memory
 // mapping, which needs no system call and survives a killed process.
 //
@@ -36,7 +50,7 @@ var (
 // methods are safe for concurrent use.
 type Guard struct {
 	dir     string // "" after OpenMemory
-	pause   time.Duration
+	backoff Backoff
 	mapping []byte
 	words   *[markerWords]atomic.Uint64 // aliases mapping
 	wake    chan struct{}               // signals that a pause may be over
@@ -48,9 +62,8 @@ type Guard struct {
 	stopped  bool
 }
 
-// Open opens the record in a data directory, which the caller must have locked. The pause parameter
-// sets how long the state machine waits for an operator before retrying a fatal request.
-func Open(dir string, pause time.Duration) (*Guard, error) {
+// Open opens the record in a data directory, which the caller must have locked.
+func Open(dir string, backoff Backoff) (*Guard, error) {
 	record, err := Read(dir)
 	if err != nil {
 		return nil, err
@@ -59,7 +72,7 @@ func Open(dir string, pause time.Duration) (*Guard, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", markerFile, err)
 	}
-	return newGuard(dir, pause, mapping, record), nil
+	return newGuard(dir, backoff, mapping, record), nil
 }
 
 // OpenMemory returns a Guard that uses no files, for a node whose log does not survive a crash. The
@@ -69,11 +82,11 @@ func OpenMemory() (*Guard, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("mmap", err)
 	}
-	return newGuard("", 0, mapping, &Record{}), nil
+	return newGuard("", Backoff{}, mapping, &Record{}), nil
 }
 
-func newGuard(dir string, pause time.Duration, mapping []byte, record *Record) *Guard {
-	g := &Guard{dir: dir, pause: pause, mapping: mapping, record: *record}
+func newGuard(dir string, backoff Backoff, mapping []byte, record *Record) *Guard {
+	g := &Guard{dir: dir, backoff: backoff, mapping: mapping, record: *record}
 	g.wake = make(chan struct{}, 1)
 	g.words = (*[markerWords]atomic.Uint64)(unsafe.Pointer(&mapping[0])) //nolint:gosec // aligned
 	g.storeRecord()
@@ -116,13 +129,14 @@ func (g *Guard) storeRecord() {
 // contains a request on which the node has crashed twice, Admit calls fatal. If fatal returns true,
 // Admit blocks until the request is skipped, the pause expires, or Stop is called. After Stop, it
 // returns ErrStopped.
-func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([]int, error) {
+func (g *Guard) Admit(term, index uint64, fatal func(r Request, retryIn time.Duration) (pause bool)) ([]int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if suspect := g.record.Suspect; g.record.Fatal() && suspect.in(term, index) {
-		g.retry = time.NewTimer(g.pause)
+		retryIn := g.backoff.after(g.record.Crashes)
+		g.retry = time.NewTimer(retryIn)
 		g.mu.Unlock()
-		pause := fatal(suspect)
+		pause := fatal(suspect, retryIn)
 		g.mu.Lock()
 		for pause && g.pausedLocked() {
 			pause = !g.waitLocked() || g.record.pinned
@@ -201,8 +215,9 @@ func (g *Guard) appliedLocked(r Request) bool {
 
 // Prepare returns nil if this node agrees to skip r or has already skipped it. The node agrees only
 // if it has never applied r and is currently paused just before r. Otherwise Prepare returns
-// ErrApplied or ErrNotPaused. If the node agrees, the pause timer restarts. If pin is true, the
-// pause lasts until r is skipped, even across restarts.
+// ErrApplied or ErrNotPaused. If the node agrees, it starts the longest pause, so that the operator
+// can catch all nodes paused at once. If pin is true, the pause lasts until r is skipped, even
+// across restarts.
 func (g *Guard) Prepare(r Request, pin bool) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -214,7 +229,7 @@ func (g *Guard) Prepare(r Request, pin bool) error {
 	case !g.pausedLocked() || g.record.Suspect != r:
 		return ErrNotPaused
 	}
-	g.retry.Reset(g.pause)
+	g.retry.Reset(g.backoff.Max)
 	if !pin {
 		return nil
 	}

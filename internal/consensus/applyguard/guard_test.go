@@ -24,7 +24,7 @@ func request(t *testing.T, id string) applyguard.Request {
 // start simulates a restart after a kill: it opens a new guard without closing the previous one.
 func start(tb testing.TB, dir string) *applyguard.Guard {
 	tb.Helper()
-	g, err := applyguard.Open(dir, pause)
+	g, err := applyguard.Open(dir, applyguard.Backoff{First: pause, Max: 20 * pause})
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -44,7 +44,7 @@ type admission struct {
 
 func admit(g *applyguard.Guard, r applyguard.Request) admission {
 	begin := time.Now()
-	skipped, err := g.Admit(r.Term, r.Index(), func(applyguard.Request) bool { return true })
+	skipped, err := g.Admit(r.Term, r.Index(), func(applyguard.Request, time.Duration) bool { return true })
 	return admission{skipped, err, time.Since(begin)}
 }
 
@@ -84,6 +84,31 @@ func TestPauseExpires(t *testing.T) {
 	})
 }
 
+// The pause grows with every crash. An operator's attempt to skip the request extends it at once.
+func TestPauseBacksOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, r := t.TempDir(), request(t, "3-10-2")
+		crash(t, dir, r, r)
+		for _, want := range []time.Duration{pause, 4 * pause, 16 * pause, 20 * pause, 20 * pause} {
+			g := start(t, dir)
+			if a := admit(g, r); a.err != nil || a.waited != want {
+				t.Fatalf("got %+v, want a pause of %v", a, want)
+			}
+			g.Executing(r.Unit())
+		}
+		dir = t.TempDir()
+		crash(t, dir, r, r)
+		g := start(t, dir)
+		done := admitInBackground(g, r)
+		if err := g.Prepare(r, false); err != nil {
+			t.Fatal(err)
+		}
+		if a := <-done; a.waited != 20*pause {
+			t.Errorf("after Prepare: %+v", a)
+		}
+	})
+}
+
 // A node agrees to skip a request only while it is paused just before that request. Once pinned,
 // the node never executes the request, no matter how much time passes or how often it restarts.
 func TestPinnedNodeWaitsForTheDecision(t *testing.T) {
@@ -109,11 +134,11 @@ func TestPinnedNodeWaitsForTheDecision(t *testing.T) {
 
 		g = start(t, dir)
 		done = admitInBackground(g, r)
-		<-time.After(10 * pause)
+		<-time.After(100 * pause)
 		if added, err := g.Skip(r); !added || err != nil {
 			t.Fatalf("Skip: %v, %v", added, err)
 		}
-		if a := <-done; !slices.Equal(a.skipped, []int{2}) || a.waited != 10*pause {
+		if a := <-done; !slices.Equal(a.skipped, []int{2}) || a.waited != 100*pause {
 			t.Fatalf("after Skip: %+v", a)
 		}
 		g = start(t, dir)

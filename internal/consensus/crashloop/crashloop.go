@@ -27,9 +27,10 @@ import (
 )
 
 const (
-	// fatalPause is how long a node waits for RAFT SKIP before it retries a fatal request, in case
-	// the crashes had another cause.
-	fatalPause = 5 * time.Minute
+	// A node retries a fatal request after firstPause, because the crashes may have had another
+	// cause. The pause grows to maxPause, which gives an operator time for RAFT SKIP.
+	firstPause = 2 * time.Second
+	maxPause   = 5 * time.Minute
 
 	skipKind     = "skip"          // connection kind for RAFT SKIP requests
 	skipTimeout  = 5 * time.Second // limit for one round of requests
@@ -75,7 +76,11 @@ func openGuard(node *raftnode.Node, dir string) (*applyguard.Guard, error) {
 			return nil, err
 		}
 	}
-	return applyguard.Open(dir, fatalPause)
+	backoff := applyguard.Backoff{First: firstPause, Max: maxPause}
+	if longPause {
+		backoff.First = maxPause
+	}
+	return applyguard.Open(dir, backoff)
 }
 
 // Run transfers leadership away while this node is paused, so that it does not block the cluster.
@@ -118,8 +123,8 @@ func (h *Handler) SnapshotTaken() {
 // Admit pauses if the entry contains a fatal request. It returns the entry's data with any skipped
 // requests marked.
 func (h *Handler) Admit(l *raft.Log) ([]byte, error) {
-	skipped, err := h.Guard.Admit(l.Term, l.Index, func(r applyguard.Request) bool {
-		return h.report(l, r)
+	skipped, err := h.Guard.Admit(l.Term, l.Index, func(r applyguard.Request, retryIn time.Duration) bool {
+		return h.report(l, r, retryIn)
 	})
 	if err != nil {
 		return nil, err
@@ -132,7 +137,7 @@ func (h *Handler) Admit(l *raft.Log) ([]byte, error) {
 }
 
 // report logs a request on which this node has crashed twice and reports whether it can be skipped.
-func (h *Handler) report(l *raft.Log, r applyguard.Request) bool {
+func (h *Handler) report(l *raft.Log, r applyguard.Request, retryIn time.Duration) bool {
 	at, _ := raftfsm.EntryTime(l.Data) // cannot fail, because the entry has been decoded before
 	info, ok := raftfsm.DescribeRequest(h.lookup, l.Data, r.Unit())
 	if !ok {
@@ -143,7 +148,7 @@ func (h *Handler) report(l *raft.Log, r applyguard.Request) bool {
 	h.log.Error("node crashed twice on the same request and has paused to avoid applying it again; "+
 		"see holdfast runbook crash-loop",
 		"request", r.String(), "index", l.Index, "cmd", info.Command, "user", info.User,
-		"entry_time", clock.FormatMilli(at), "retry_in", fatalPause)
+		"entry_time", clock.FormatMilli(at), "retry_in", retryIn)
 	return true
 }
 

@@ -1,0 +1,9 @@
+//go:build faults
+
+package crashloop
+
+import "os"
+
+// longPause makes even the first pause as long as the last, so that tests need not wait for the
+// backoff.
+var longPause = os.Getenv("FAULT_LONG_PAUSE") != ""

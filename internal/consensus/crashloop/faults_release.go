@@ -1,0 +1,5 @@
+//go:build !faults
+
+package crashloop
+
+const longPause = false
