@@ -3,10 +3,15 @@
 package membership_test
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -53,7 +58,7 @@ func (h hosts) write(n *testkit.Network, names []string) {
 }
 
 // P8: when a node comes back with a new address, its peers can reach it without a restart, because
-// they resolve its name on every dial. The test moves the master under write load. Full test runs
+// every dial triggers a new lookup. The test moves the master under write load. Full test runs
 // do so repeatedly and then move all nodes together. Note that Go caches /etc/hosts for five
 // seconds.
 func TestHostNamesResolveToNewAddresses(t *testing.T) {
@@ -96,4 +101,86 @@ func TestHostNamesResolveToNewAddresses(t *testing.T) {
 	c.WaitHealthy(harness.Timeout)
 	t.Logf("all nodes moved: healthy after %v", (testkit.Now() - start).Round(time.Millisecond))
 	ws.Verify(t, harness.NewRetryClient(t, c))
+}
+
+// slowLookup is longer than a node's dial timeout.
+const slowLookup = 600 * time.Millisecond
+
+// startNameServer makes the sandbox use a name server that resolves every name to 127.0.0.1 after
+// slowLookup. While the returned flag is set, the server does not answer.
+func startNameServer(t *testing.T) (down *atomic.Bool) {
+	t.Helper()
+	conf := filepath.Join(t.TempDir(), "resolv.conf")
+	err := os.WriteFile(conf, []byte("nameserver 127.0.0.1\noptions timeout:2 attempts:1\n"), 0o600)
+	if err := errors.Join(err, unix.Mount(conf, "/etc/resolv.conf", "", unix.MS_BIND, "")); err != nil {
+		t.Fatalf("mount a file over /etc/resolv.conf: %v", err)
+	}
+	conn, err := new(net.ListenConfig).ListenPacket(t.Context(), "udp", "127.0.0.1:53")
+	if err != nil {
+		t.Fatal(err)
+	}
+	down = new(atomic.Bool)
+	var wg sync.WaitGroup
+	t.Cleanup(func() { _ = conn.Close(); wg.Wait() })
+	wg.Go(func() {
+		for {
+			query := make([]byte, 512)
+			_, from, err := conn.ReadFrom(query)
+			if err != nil {
+				return
+			}
+			if !down.Load() {
+				time.AfterFunc(slowLookup, func() { _, _ = conn.WriteTo(answer(query), from) })
+			}
+		}
+	})
+	return down
+}
+
+// answer returns the response to a DNS query (RFC 1035, section 4.1). Only type A has a record.
+func answer(query []byte) []byte {
+	const header = 12
+	end := header + bytes.IndexByte(query[header:], 0) + 5 // the name, its type and its class
+	response := query[:end]
+	copy(response[2:], "\x85\x80\x00\x01\x00\x00\x00\x00\x00\x00") // authoritative, one question
+	if string(response[end-4:end-2]) != "\x00\x01" {
+		return response
+	}
+	response[7] = 1 // one record, which points to the question's name
+	return append(response, "\xc0\x0c\x00\x01\x00\x01\x00\x00\x00\x1e\x00\x04\x7f\x00\x00\x01"...)
+}
+
+// P8: a cluster whose peers are given by name forms despite slow lookups. While DNS is down, it
+// fails over, a restarted node rejoins, and status reports the failing lookups.
+func TestFailoverWhileDNSIsDown(t *testing.T) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
+		return
+	}
+	down := startNameServer(t)
+	c := testkit.NewCluster(t, testkit.ClusterOptions{Args: []string{"--replica-announce-ip", "127.0.0.1"}})
+	var peers []string
+	for _, n := range c.Nodes {
+		peers = append(peers, fmt.Sprintf("%s=%[1]s.test:%d", n.ID, n.RaftPort))
+	}
+	for _, n := range c.Nodes {
+		n.AddArgs("--peers", strings.Join(peers, ","))
+		n.Start()
+	}
+	old := c.Nodes[c.WaitHealthy(harness.Timeout)]
+	awaitAdvice := func(want string) {
+		testkit.Eventually(t, harness.Timeout, "status reports "+want, func() error {
+			r, err := harness.Query(old, "RAFT", "STATUS", "JSON")
+			return testkit.Check(bytes.Contains(r.Text, []byte(want)), "%s, %v", r.Text, err)
+		})
+	}
+
+	down.Store(true)
+	old.Kill9()
+	harness.NewRetryClient(t, c).MustDo(t, "SET", "k", "v")
+	old.Start()
+	c.WaitHealthy(harness.Timeout)
+	awaitAdvice("DNS lookups of n1.test, n2.test and n3.test are failing")
+	down.Store(false)
+	awaitAdvice("The cluster tolerates 1 node failure")
 }

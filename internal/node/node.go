@@ -130,6 +130,7 @@ func (n *Node) run(ctx context.Context) error {
 	defer stop()
 	inner := newGroup(context.WithoutCancel(ctx), stop)
 	inner.start("raft", n.raft.Run)
+	inner.start("dns", n.peerNames.Run)
 	inner.start("fatal requests", n.crashLoop.Run)
 	inner.start("proposer", n.proposer.Run)
 	inner.start("messages", n.messages.Run)

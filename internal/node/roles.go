@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/consensus/roster"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
@@ -90,6 +91,18 @@ func (n *Node) closeStaleConns(prev, cur *failover.State) {
 	if !cur.View.Quorum {
 		n.sentinel.CloseClients()
 	}
+}
+
+// peerAddrs returns the Raft addresses of the other members.
+func (n *Node) peerAddrs() (addrs []string) {
+	v := n.raft.View()
+	for i := range v.Peers {
+		p := &v.Peers[i]
+		if _, member := roster.Find(v.Members, p.ID); member || len(v.Members) == 0 {
+			addrs = append(addrs, p.Addr)
+		}
+	}
+	return addrs
 }
 
 // masterID returns the node to forward commands to, or "" if it is unknown.

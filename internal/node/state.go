@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/dnscache"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
@@ -35,6 +36,7 @@ type replica struct {
 	*base
 
 	crashLoop     *crashloop.Handler
+	peerNames     *dnscache.Cache
 	fsm           *raftfsm.FSM
 	snapshots     *monitor.Snapshots
 	wallClocks    *registry.WallClocks
@@ -54,6 +56,12 @@ func openReplica(b *base, args *Config, later *Node) (*replica, error) {
 	wallClocks := registry.NewWallClocks(b.log, cfg.NodeID, b.clock, fsm, func() probe.Clocks { return later.raft.Clocks() })
 	check := registry.NewSettingsCheck(b.log, b.members, replicatedSettings(cfg), func() string { return later.raft.Secret() })
 	c := b.clusterConfig(fsm, args, later)
+	peerNames := dnscache.New(dnscache.Config{
+		Lookup: net.DefaultResolver.LookupNetIP, Dial: new(net.Dialer).DialContext, Watched: later.peerAddrs, Log: b.log,
+	})
+	if c.Observe.PeerConnected = peerNames.Learn; c.Dial == nil {
+		c.Dial = peerNames.Dial
+	}
 	c.Source, c.Gossip = clusterSource{b, fsm, check}, crashLoop
 	raft, err := raftnode.Open(c)
 	if err != nil {
@@ -68,7 +76,7 @@ func openReplica(b *base, args *Config, later *Node) (*replica, error) {
 	}
 	b.roles.Reset(raft.View().Cluster != "")
 	return &replica{
-		base: b, crashLoop: crashLoop, fsm: fsm, snapshots: snapshots, wallClocks: wallClocks, settingsCheck: check,
+		base: b, crashLoop: crashLoop, peerNames: peerNames, fsm: fsm, snapshots: snapshots, wallClocks: wallClocks, settingsCheck: check,
 		raft: raft, replication: registry.NewReplication(raft, fsm, b.members), digests: digests,
 		proposer: raftfsm.NewProposer(raftfsm.ProposerConfig{
 			FSM:       fsm,

@@ -41,6 +41,8 @@ type Config struct {
 	TLS         peerconn.TLS
 	Gossip      Gossip
 	AddrLearned func() // called when this node learns its address from a connection
+	// PeerConnected receives a peer's advertised address and the address that it connected from.
+	PeerConnected func(advertised string, from net.Addr)
 }
 
 // Network dials peers and decides which nodes may connect. It is safe for concurrent use.
@@ -74,6 +76,9 @@ func (n *Network) Handle(kind string, h func(*peerconn.Conn)) error {
 	return n.Endpoint.Handle(kind, func(c *peerconn.Conn) {
 		n.learnAddr(c)
 		if p := n.roster.Peer(c.Remote.From); p != nil {
+			if n.cfg.PeerConnected != nil {
+				n.cfg.PeerConnected(p.AdvertisedAddr(), c.RemoteAddr())
+			}
 			wake.Notify(p.Dialed)
 		}
 		h(c)

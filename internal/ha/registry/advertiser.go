@@ -38,7 +38,8 @@ type Advertiser struct {
 }
 
 const (
-	lookupTimeout  = 2 * time.Second
+	lookupTimeout  = 12 * time.Second // a dead name server costs 5 s by default
+	openTimeout    = 2 * time.Second  // limits how long lookups delay startup
 	lookupInterval = 30 * time.Second
 	lookupRetry    = time.Second // interval after a failed lookup
 )
@@ -60,7 +61,9 @@ func (a *Advertiser) Open(version string, raftAddr func() string) error {
 		return err
 	}
 	a.self = store.Member{ID: c.NodeID, RunID: id, Version: version, Level: command.SupportedLevel()}
-	a.refresh(context.Background())
+	ctx, cancel := context.WithTimeout(context.Background(), openTimeout)
+	defer cancel()
+	a.refresh(ctx)
 	return nil
 }
 
@@ -132,7 +135,10 @@ func (a *Advertiser) monitoredName(ctx context.Context, c *config.Config, m *sto
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	addrs, _ := a.lookup(ctx, "ip", name) // on failure, advertise the IP address
+	addrs, err := a.lookup(ctx, "ip", name)
+	if err != nil && a.record().DataHost == name { // a DNS outage must not change the address
+		return name
+	}
 	if !slices.ContainsFunc(addrs, func(ip netip.Addr) bool { return ip.Unmap() == own.Unmap() }) {
 		return ""
 	}

@@ -87,6 +87,11 @@ func TestMonitoredHostnameIsAdvertised(t *testing.T) {
 		if got := a.record().DataHost; got != tt.want {
 			t.Errorf("%+v: advertised %s", tt, got)
 		}
+		a.lookup = func(context.Context, string, string) ([]netip.Addr, error) { return nil, errors.New("timeout") }
+		a.refresh(t.Context())
+		if got := a.record().DataHost; got != tt.want {
+			t.Errorf("%+v: advertised %s while DNS is down", tt, got)
+		}
 	}
 }
 

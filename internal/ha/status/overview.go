@@ -110,6 +110,7 @@ func (c *Cluster) nodeCondition(n *Node) Condition {
 		{h.Differs, Warning, "Digest mismatch"},
 		{!n.Ready, Warning, "Catching up"},
 		{n.joining(), Warning, "Joining"},
+		{len(h.Unresolved) > 0, Warning, "DNS failure"},
 		{h.Low, Warning, "Low disk space"},
 		{h.SlowSync > 0, Warning, "Slow disk"},
 		{h.Clock != nil && max(*h.Clock, -*h.Clock) > maxClockSkew, Warning, "Clock skew"},

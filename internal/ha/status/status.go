@@ -98,6 +98,8 @@ type Health struct {
 	// Paused is the ID of a request that crashed the node twice. The node has stopped applying the
 	// log just before that request.
 	Paused string `json:"paused-before,omitempty"`
+	// Unresolved lists the other nodes' host names whose last DNS lookup failed.
+	Unresolved []string `json:"unresolved,omitempty"`
 
 	Standbys []StandbyLink `json:"standbys"` // standby clusters that replicate from this node
 }

@@ -2,6 +2,7 @@ package status_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"reflect"
 	"regexp"
@@ -225,46 +226,88 @@ func TestMergeKeepsTheReasons(t *testing.T) {
 	}
 }
 
-// The remedy for a request that crashes nodes depends on which nodes have applied it, not on
-// whether there is a master.
+// pausedCluster returns a cluster in which the nodes are paused (p), have applied the request (a),
+// are still executing it (e) or are down (d).
+func pausedCluster(nodes, master, reporter string, noMasterMillis int64) *status.Cluster {
+	return cluster(len(nodes), func(c *status.Cluster) {
+		c.Master, c.ReportedBy, c.NoMasterMillis = master, reporter, noMasterMillis
+		for i, state := range nodes {
+			c.Nodes[i].Applied = 99
+			switch state {
+			case 'p':
+				c.Nodes[i].Health.Paused = "7-100-2"
+			case 'a':
+				c.Nodes[i].Applied = 100
+			case 'd':
+				markDown(c, 5000, i+1)
+			}
+		}
+	})
+}
+
+// The remedy for a request that crashes nodes depends on which nodes have applied it.
 func TestRemedyForFatalRequest(t *testing.T) {
 	for _, tc := range []struct {
-		nodes string // p: paused, a: has applied the request, d: down
-		want  string
-		level status.Level // expected level if there is a master
+		nodes, master, reporter string
+		noMasterMillis          int64
+		want                    string
+		level                   status.Level
 	}{
-		{"ppp", "send RAFT SKIP 7-100-2", status.NoService},
-		{"ppd", "send RAFT SKIP 7-100-2", status.NoService},
-		{"paa", "rebuild the paused node", status.Degraded},
-		{"ppaaa", "rebuild the paused node", status.Degraded},
-		{"ppa", `"holdfast recover" on n3, start that node, and send it RAFT SN`, status.NoService},
-		{"pa", "will be lost, even acknowledged ones", status.NoService},
-		{"pda", "Start any node that is down", status.Degraded},
+		{"ppp", "n1", "n1", 0, "send RAFT SKIP 7-100-2", status.NoService},
+		{"ppd", "", "n1", 0, "send RAFT SKIP 7-100-2", status.NoService},
+		{"paa", "n2", "n1", 0, "rebuild the paused node", status.Degraded},
+		{"ppaaa", "n3", "n1", 0, "rebuild the paused node", status.Degraded},
+		{"paa", "", "n1", 0, "NO MASTER", status.NoService}, // a rebuild must wait for the election
+		{"ppa", "n3", "n3", 0, "n3 is still serving", status.Degraded},
+		{"ppa", "", "n3", 2000, "Wait a few seconds", status.NoService},
+		{"ppa", "", "n3", 60000, `"holdfast recover" on n3, start that node, and send it RAFT SN`, status.NoService},
+		{"pa", "", "n2", 60000, "will be lost, even acknowledged ones", status.NoService},
+		{"pa", "", "n1", 60000, `run "holdfast status" against n2`, status.NoService},
+		{"pda", "", "n3", 60000, "Start any node that is down", status.NoService},
 	} {
-		c := cluster(len(tc.nodes), func(c *status.Cluster) {
-			for i, state := range tc.nodes {
-				c.Nodes[i].Applied = 99
-				switch state {
-				case 'p':
-					c.Nodes[i].Health.Paused = "7-100-2"
-				case 'a':
-					c.Nodes[i].Applied = 100
-				default:
-					markDown(c, 5000, i+1)
-				}
+		v := pausedCluster(tc.nodes, tc.master, tc.reporter, tc.noMasterMillis).Judge()
+		if v.Level != tc.level || !strings.Contains(v.Advice, tc.want) {
+			t.Errorf("%+v: got %+v", tc, v)
+		}
+	}
+}
+
+// P1: no combination of node states leads to advice that loses data while a master is serving. A
+// paused node, whose membership may lack the master, never advises "holdfast recover".
+func TestNoLossyAdviceWhileMasterServes(t *testing.T) {
+	var check func(nodes string)
+	check = func(nodes string) {
+		for i, state := range nodes {
+			id := fmt.Sprint("n", i+1)
+			advice, lossy := pausedCluster(nodes, id, id, 0).Judge().Advice, "holdfast recover|RAFT SKIP"
+			if state == 'p' {
+				advice, lossy = pausedCluster(nodes, "", id, 60000).Judge().Advice, "holdfast recover"
 			}
-		})
-		if v := c.Judge(); v.Level != tc.level || !strings.Contains(v.Advice, tc.want) {
-			t.Errorf("%s: got %+v, want %q", tc.nodes, v, tc.want)
+			if state != 'd' && regexp.MustCompile(lossy).MatchString(advice) {
+				t.Errorf("%s, seen by %s: %s", nodes, id, advice)
+			}
 		}
-		want := tc.want
-		if strings.HasPrefix(want, "rebuild") {
-			want = "NO MASTER" // a rebuild must wait for the election
+		for _, state := range "paed" {
+			if len(nodes) < 5 {
+				check(nodes + string(state))
+			}
 		}
-		c.Master = ""
-		if v := c.Judge(); v.Level != status.NoService || !strings.Contains(v.Advice, want) {
-			t.Errorf("%s without a master: got %+v, want %q", tc.nodes, v, want)
-		}
+	}
+	check("")
+}
+
+// Failing lookups are reported on their own, and as a possible reason for an unreachable node.
+func TestFailingLookupsAreReported(t *testing.T) {
+	const want = "DNS lookups of b.test and c.test are failing on n1 and n2."
+	c := cluster(3, func(c *status.Cluster) {
+		c.Nodes[0].Health.Unresolved, c.Nodes[1].Health.Unresolved = []string{"c.test", "b.test"}, []string{"c.test"}
+	})
+	if v := c.Judge(); v.Level != status.Degraded || v.Runbook != "dns-failures" || !strings.HasPrefix(v.Advice, want) {
+		t.Errorf("got %+v", v)
+	}
+	markDown(c, 5000, 3)
+	if v := c.Judge(); v.Runbook != "node-down" || !strings.Contains(v.Advice, "Start it. "+want) {
+		t.Errorf("with a node down: got %+v", v)
 	}
 }
 

@@ -69,6 +69,7 @@ var checks = []struct {
 	{Degraded, "node-down", unresponsive},
 	{Degraded, "node-down", masterUnchecked},
 	{Degraded, "node-down", replicaUnchecked},
+	{Degraded, "dns-failures", failingLookups},
 	{Degraded, "replication-lag", catchingUp},
 	{Degraded, "replication-lag", joining},
 	{Degraded, "disk-full", lowDisk},
@@ -151,12 +152,32 @@ func (c *Cluster) expiredCerts() []string {
 }
 
 // remedy returns advice to renew a certificate if one has expired. Otherwise it returns start,
-// which tells the operator to start nodes.
+// which tells the operator to start nodes, followed by any failing DNS lookups.
 func (c *Cluster) remedy(start string) string {
 	if expired := c.expiredCerts(); len(expired) > 0 {
 		return "A certificate on " + joinNames(expired, "and") + " has expired, so the nodes cannot connect to each other. " + renewAdvice
 	}
-	return start
+	return strings.TrimSpace(start + " " + c.describeLookups())
+}
+
+func (c *Cluster) describeLookups() string {
+	var names []string
+	for i := range c.Nodes {
+		names = append(names, c.Nodes[i].Health.Unresolved...)
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	ids := c.nodeIDs(func(n *Node) bool { return len(n.Health.Unresolved) > 0 })
+	return fmt.Sprintf("DNS lookups of %s are failing on %s.", joinNames(slices.Compact(names), "and"), joinNames(ids, "and"))
+}
+
+func failingLookups(c *Cluster) string {
+	if text := c.describeLookups(); text != "" {
+		return text + " The last known addresses are in use. Repair DNS before you move or restart nodes."
+	}
+	return ""
 }
 
 const renewAdvice = "Renew it (see \"holdfast certs --help\")."
@@ -229,15 +250,23 @@ func (c *Cluster) describeLowDisks() string {
 // fatalRequest is like paused, but it reports a problem only if the paused nodes cause an outage.
 func fatalRequest(c *Cluster) string {
 	_, _, needed := c.voters()
-	if c.pausesMajority() || c.Master == "" && c.votersPast(c.pausedBefore()) < needed {
+	if !c.masterServes() && (c.pausesMajority() || c.Master == "" && c.votersPast(c.pausedBefore()) < needed) {
 		return paused(c)
 	}
 	return ""
 }
 
-// paused reports the nodes that crashed twice on the same request, and what to do about it. The
-// remedy does not depend on whether there is a master, because paused nodes still vote and
-// acknowledge entries for a while.
+// masterServes reports whether there is a master that is still applying the log.
+func (c *Cluster) masterServes() bool { return c.Master != "" && !c.isPaused(c.Master) }
+
+func (c *Cluster) isPaused(id string) bool {
+	n := c.Find(id)
+	return n != nil && n.Health.Paused != ""
+}
+
+// paused reports the nodes that crashed twice on the same request, and what to do about it. It
+// never advises a step that loses data while a master may be serving. A paused node cannot rule
+// that out, because it may not know the current members.
 func paused(c *Cluster) string {
 	request := c.pausedBefore()
 	if request == "" {
@@ -245,21 +274,26 @@ func paused(c *Cluster) string {
 	}
 	ids := c.nodeIDs(func(n *Node) bool { return n.Health.Paused == request })
 	survivors := c.nodeIDs(func(n *Node) bool { return n.hasApplied(request) })
-	var remedy string
+	const retries = "A paused node retries it automatically. "
+	remedy := "It was applied by " + joinNames(survivors, "and") + ", so it cannot be skipped. "
 	switch _, _, needed := c.voters(); {
+	case c.votersPast(request) >= needed:
+		remedy = retries + "A majority of the nodes applied it successfully, so if the crashes continue, rebuild the paused node."
+	case c.masterServes():
+		remedy = retries + c.Master + " is still serving clients. If the crashes continue, add memory and restart the paused nodes."
 	case len(survivors) == 0:
 		remedy = "If it crashes all nodes, send RAFT SKIP " + request + " to one of them to skip the request."
-	case c.votersPast(request) >= needed:
-		remedy = "A majority of the nodes applied it successfully, so rebuild the paused node."
-	case c.pausesMajority():
-		remedy = "It was applied by " + joinNames(survivors, "and") + ", so it cannot be skipped. " +
-			"Too few healthy nodes remain to rebuild the paused ones. Stop all nodes, run \"holdfast " +
+	case !c.pausesMajority():
+		remedy += "Start any node that is down and wait until every node has either applied the request or paused."
+	case !slices.Contains(survivors, c.ReportedBy):
+		remedy += "This node's view may be out of date, so run \"holdfast status\" against " + joinNames(survivors, "or") + "."
+	case c.NoMasterMillis < longElection:
+		remedy += retries + "Wait a few seconds."
+	default:
+		remedy += "Too few healthy nodes remain to rebuild the paused ones. Stop all nodes, run \"holdfast " +
 			"recover\" on " + joinNames(survivors, "or") + ", start that node, and send it " +
 			"RAFT SNAPSHOT before you add the others back. Writes missing from its log will be lost, even " +
 			"acknowledged ones, so read the runbook first."
-	default:
-		remedy = "It was applied by " + joinNames(survivors, "and") + ", so it cannot be skipped. " +
-			"Start any node that is down and wait until every node has either applied the request or paused."
 	}
 	return fmt.Sprintf("Request %s has caused %s to crash twice. %s", request, strings.Join(ids, ", "), remedy)
 }

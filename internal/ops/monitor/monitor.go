@@ -68,6 +68,7 @@ type Config struct {
 
 	Saves            func() nodeapi.SaveStatus
 	FailedHandshakes func() int64
+	Unresolved       func() []string // the peers' host names whose last lookup failed
 }
 
 // Backups reports on a node's continuous backups.

@@ -294,7 +294,7 @@ func (m *Monitor) selfStatus() *response {
 			}
 		}
 	}
-	s.Node.Health.Standbys = m.standbys()
+	s.Node.Health.Standbys, s.Node.Health.Unresolved = m.standbys(), m.cfg.Unresolved()
 	if role := m.cfg.Roles.Role(); role.Master {
 		s.Node.Health.Refuses = m.rejection(role.DiskFull, role.DiskLow)
 	}
