@@ -61,6 +61,28 @@ func TestStandbyAppliesLargeStream(t *testing.T) {
 	}
 }
 
+// P1: Released entries, and the gaps that trimming with ACKED leaves, reach a standby both in the
+// full sync and as changes.
+func TestStandbyAppliesReferenceCommands(t *testing.T) {
+	t.Parallel()
+	addr, _ := startPrimary(t, t.TempDir())
+	for i := range 9 {
+		run(t, addr, fmt.Sprintf("XADD s %d f v", i+1))
+	}
+	run(t, addr, "XGROUP CREATE s g 0", "XREADGROUP GROUP g c COUNT 7 STREAMS s >", "XNACK s g FATAL IDS 2 1 7")
+	c := following(t, primacy.Holdfast, addr)
+	for _, line := range []string{
+		"XACK s g 2 3 7", "XADD s ACKED MAXLEN 8 10 f v", "XNACK s g SILENT IDS 2 4 9 FORCE", "XCLAIM s g d 0 1",
+		"XTRIM s MAXLEN 6 DELREF", "XACKDEL s g IDS 1 9",
+	} {
+		run(t, addr, line)
+		c.checkEqual()
+	}
+	if syncs := info(t, addr, "sync_full"); syncs != "1" {
+		t.Errorf("%s full syncs, want 1", syncs)
+	}
+}
+
 // setKeys sets n keys to values of the given size in one transaction.
 func setKeys(t *testing.T, addr string, n, size int, fill string) {
 	t.Helper()
