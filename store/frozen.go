@@ -258,8 +258,8 @@ func (f *Frozen) readChunk(part *frozenDB, batch []record, copies *buffer) (reco
 		}
 	}
 	if saved {
-		// A saved key still has its old version if the change was undone or affected only a stream's
-		// metadata. The saved record comes first, so it is the one that remains.
+		// A saved key still has its old version if the change was undone or affected only a
+		// stream's metadata. The saved record comes first, so it is the one that is kept.
 		slices.SortStableFunc(batch, compareRecords)
 		batch = slices.CompactFunc(batch, func(a, b record) bool { return a.key == b.key })
 	}

@@ -3,7 +3,6 @@ package store
 import (
 	"cmp"
 	"crypto/sha256"
-	"encoding/hex"
 	"iter"
 	"slices"
 
@@ -29,17 +28,22 @@ type Topic struct {
 	Subscribers int64
 }
 
-// MaxTopicName is the length of the names that TopicName has shortened. All others are shorter.
+// MaxTopicName is the length of the patterns that TopicName has shortened. All other names are
+// shorter.
 const MaxTopicName = 512
 
-// TopicName returns the name under which a channel or pattern is stored. The end of a long name is
-// replaced with a hash. The result may alias name.
-func TopicName(name []byte) []byte {
-	if len(name) < MaxTopicName {
+// TopicName returns the name under which a topic is stored, which may alias name. A channel is
+// replaced with a hash, and so is the end of a long pattern.
+func TopicName(k TopicKind, name []byte) []byte {
+	if k == TopicPattern && len(name) < MaxTopicName {
 		return name
 	}
+	const hashSize = 16
 	sum := sha256.Sum256(name)
-	return hex.AppendEncode(slices.Clone(name[:MaxTopicName-2*len(sum)]), sum[:])
+	if k == TopicPattern {
+		return slices.Concat(name[:MaxTopicName-hashSize], sum[:hashSize])
+	}
+	return sum[:hashSize]
 }
 
 // Subscriptions holds the subscriber counts that each node's process has registered, so that
@@ -156,8 +160,8 @@ func (s *Store) Subscriptions() *Subscriptions { return s.published.subscription
 
 // Count returns the number of subscribers of a channel or shard channel, and charges m.
 func (s *Subscriptions) Count(m *Meter, k TopicKind, channel []byte) (n int64) {
-	m.Spend(2 * int64(len(channel)))
-	name := TopicName(channel)
+	m.Spend(LookupWork + 2*int64(len(channel)))
+	name := TopicName(k, channel)
 	for _, p := range s.list() {
 		m.Spend(LookupWork)
 		set := p.set(k)

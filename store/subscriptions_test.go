@@ -21,7 +21,7 @@ func TestPatternCountsErrOnTheHighSide(t *testing.T) {
 		{50_000, "z*", "zebra", 1},
 		{0, long + "*", long + "y", 1},
 	} {
-		topics := []store.Topic{{Kind: store.TopicPattern, Name: store.TopicName([]byte(c.pattern)), Subscribers: 1}}
+		topics := []store.Topic{{Kind: store.TopicPattern, Name: store.TopicName(store.TopicPattern, []byte(c.pattern)), Subscribers: 1}}
 		for i := range c.others {
 			topics = append(topics, store.Topic{Kind: store.TopicPattern, Name: fmt.Appendf(nil, "other:%d:*", i), Subscribers: 1})
 		}

@@ -251,13 +251,16 @@ func TestScriptsCountSubscribersOnAllNodes(t *testing.T) {
 	master.waitScriptCounts("c", "2 1")
 
 	// The subscriptions of a process that no longer exists are removed.
-	dead := command.SetSubscribers(1, []store.Topic{{Kind: store.TopicChannel, Name: []byte("c"), Subscribers: 9}})
+	dead := command.SetSubscribers(1, []store.Topic{{Kind: store.TopicPattern, Name: []byte("c"), Subscribers: 9}})
 	if err := master.node.users.Execute(t.Context(), dead); err != nil {
 		t.Fatal(err)
 	}
 	master.waitScriptCounts("c", "2 1")
+
+	// A promoted replica disconnects its clients, so only the other replica's subscribers remain.
 	master.halt()
-	waitMaster(t, replicas...).waitScriptCounts("c", "2 1")
+	master = waitMaster(t, replicas...)
+	master.waitScriptCounts("c", map[*member]string{replicas[0]: "1 0", replicas[1]: "1 1"}[master])
 }
 
 // A pipeline may subscribe to more channels than one log entry or the hub's change log holds, and a
@@ -277,4 +280,25 @@ func TestScriptsCountAPipelineOfSubscriptions(t *testing.T) {
 	if got := replies[n+1]; got.Int() != n {
 		t.Errorf("got %s, want %d", got, n)
 	}
+}
+
+// P7: A node with very many patterns registers one that matches everything in their place, so that
+// its subscribers cannot fill the memory of all nodes.
+func TestManyPatternsAreRegisteredAsOne(t *testing.T) {
+	t.Parallel()
+	m := single(t)
+	m.listen("PSUBSCRIBE", "kept*")
+	many, pipeline := m.dial(), [][]string{}
+	for i := range 5000 {
+		pipeline = append(pipeline, []string{"PSUBSCRIBE", "p" + itoa(i)})
+	}
+	if _, err := many.Pipeline(pipeline...); err != nil {
+		t.Fatal(err)
+	}
+	if got, n := m.scriptCounts("p4999"), m.node.state.Subscriptions().Len(m.node.processID()); got != "1 0" || n != 1 {
+		t.Errorf("got counts %s from %d topics, want 1 0 from one", got, n)
+	}
+	_ = many.Close()
+	m.waitScriptCounts("p4999", "0 0")
+	m.waitScriptCounts("kept", "1 0")
 }

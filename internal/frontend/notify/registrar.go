@@ -35,6 +35,8 @@ type Registrar struct {
 	// Owned by Run: the process has this many topics as of this log index.
 	topics int
 	index  uint64
+	// summarized is set if the last report had more than maxPatterns patterns.
+	summarized bool
 }
 
 const (
@@ -43,6 +45,9 @@ const (
 	retryDelay    = 100 * time.Millisecond
 	// maxTopics is the number of topics per operation. It keeps the log entry below 256 KiB.
 	maxTopics = 400
+	// maxPatterns bounds the memory that this process's patterns take on every node. Beyond it, a
+	// single subscription to "*" is registered in their place.
+	maxPatterns = 4096
 )
 
 // NewRegistrar returns a Registrar; the caller must call Run. The hub must have no subscribers yet.
@@ -77,6 +82,12 @@ func (r *Registrar) Run(ctx context.Context) error {
 	for wake.Wait(ctx, r.due) {
 		lost := r.cfg.Applied() >= r.index && r.cfg.Store.Subscriptions().Len(r.cfg.Process) != r.topics
 		report := r.cfg.Hub.TakeChanges(lost || r.failing.Load())
+		if (report.Patterns > maxPatterns) != r.summarized && !report.Full {
+			report = r.cfg.Hub.TakeChanges(true)
+		}
+		if r.summarized = report.Patterns > maxPatterns; r.summarized {
+			summarizePatterns(&report)
+		}
 		err := r.commit(ctx, &report)
 		r.failing.Store(err != nil)
 		r.finished.Store(report.Changes)
@@ -88,6 +99,13 @@ func (r *Registrar) Run(ctx context.Context) error {
 	return nil
 }
 
+func summarizePatterns(report *pubsub.Report) {
+	report.Counts = slices.DeleteFunc(report.Counts, func(c pubsub.Count) bool { return c.Kind == pubsub.ToPattern })
+	if report.Topics += 1 - report.Patterns; report.Full {
+		report.Counts = append(report.Counts, pubsub.Count{Kind: pubsub.ToPattern, Name: "*", Subscribers: 1})
+	}
+}
+
 // topicKinds maps each pubsub.Kind to the kind in the store.
 var topicKinds = [pubsub.Kinds]store.TopicKind{
 	pubsub.ToChannel: store.TopicChannel, pubsub.ToPattern: store.TopicPattern, pubsub.ToShard: store.TopicShard,
@@ -96,7 +114,8 @@ var topicKinds = [pubsub.Kinds]store.TopicKind{
 func (r *Registrar) commit(ctx context.Context, report *pubsub.Report) error {
 	topics := make([]store.Topic, len(report.Counts))
 	for i, c := range report.Counts {
-		topics[i] = store.Topic{Kind: topicKinds[c.Kind], Name: store.TopicName([]byte(c.Name)), Subscribers: int64(c.Subscribers)}
+		kind := topicKinds[c.Kind]
+		topics[i] = store.Topic{Kind: kind, Name: store.TopicName(kind, []byte(c.Name)), Subscribers: int64(c.Subscribers)}
 	}
 	if report.Full {
 		topics = append(topics, r.obsolete(topics)...)

@@ -11,10 +11,11 @@ type Count struct {
 
 // Report is the result of TakeChanges.
 type Report struct {
-	Counts  []Count // in no particular order
-	Full    bool    // Counts lists all channels and patterns with subscribers, not the changed ones
-	Topics  int     // number of channels and patterns with subscribers
-	Changes uint64  // the result of Hub.Changes as of the report
+	Counts   []Count // in no particular order
+	Full     bool    // Counts lists all channels and patterns with subscribers, not the changed ones
+	Topics   int     // number of channels and patterns with subscribers
+	Patterns int     // how many of Topics are patterns
+	Changes  uint64  // the result of Hub.Changes as of the report
 }
 
 // changeLog records whose subscriber counts have changed. It is guarded by the hub's lock.
@@ -61,7 +62,7 @@ func (h *Hub) TakeChanges(full bool) Report {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := &h.changes
-	r := Report{Full: full || c.bytes > maxChangeBytes, Changes: c.total}
+	r := Report{Full: full || c.bytes > maxChangeBytes, Patterns: len(h.topics[ToPattern]), Changes: c.total}
 	for k, topics := range h.topics {
 		if r.Topics += len(topics); !r.Full {
 			continue

@@ -98,7 +98,7 @@ func (w *streamWriter) write(s *collection.Stream) {
 		w.writeGroup(s, g)
 	}
 	if w.code >= codeStream4 {
-		// Redis's default retention time and size for idempotent producers, of which there are none.
+		// Redis's default limits for idempotent producers, of which there are none.
 		for _, n := range []uint64{100, 100, 0, 0, 0} {
 			w.length(n)
 		}
