@@ -72,7 +72,11 @@ func TestReturningPrimaryAsksItsStandbyFirst(t *testing.T) {
 			b.do("DEL session")
 
 			stop := a.forbidClients()
-			a.start()
+			for _, n := range a.Nodes { // only a bare majority, which cannot bypass the survivor
+				if !n.Running() && len(a.Alive()) < 2 {
+					n.Start()
+				}
+			}
 			a.waitField("phase", "fenced")
 			stop()
 			a.expectFenced()

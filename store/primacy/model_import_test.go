@@ -458,8 +458,8 @@ func (w importWorld) restartRedis(to importMoves) {
 	}
 }
 
-// takeBack is an operator who unfences Redis, records an epoch that exceeds all others, and repoints
-// the Sentinels by hand. This is the documented exit if no cluster is paired with Redis. The model
+// takeBack is an operator who unfences Redis, records the highest epoch, and repoints the
+// Sentinels by hand. This is the documented exit if no cluster is paired with Redis. The model
 // excludes a takeover between a poll and its actions, which cannot detect it.
 func (w importWorld) takeBack(to importMoves) {
 	if !w.betweenRounds() {
