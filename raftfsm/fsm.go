@@ -63,8 +63,8 @@ type Waits interface {
 }
 
 // Busy is told when the FSM executes requests that may hold the store's lock for as long as
-// work-limit allows: those of a log entry, or an expensive read. The two may overlap, so its methods
-// must be safe for concurrent use.
+// work-limit allows: those of a log entry, or an expensive read. The two may overlap, so its
+// methods must be safe for concurrent use.
 type Busy interface {
 	Begin()
 	End()

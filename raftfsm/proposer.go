@@ -65,8 +65,8 @@ type ProposerConfig struct {
 	Settings  store.Settings
 	// Standby makes a new cluster start fenced; see primacy.Created.
 	Standby bool
-	// Restarted, if set, reports whether the establishing entry ends an outage of the whole cluster;
-	// see primacy.Restarted. It must not block.
+	// Restarted, if set, reports whether the establishing entry ends an outage of the whole
+	// cluster; see primacy.Restarted. It must not block.
 	Restarted func() bool
 	// Health, if set, returns this node's view of the health of all nodes, for the establishing
 	// entry. It must not block.

@@ -298,8 +298,8 @@ func TestInDoubtClosesTheConnection(t *testing.T) {
 	}
 }
 
-// A definite rejection by the log leaves the connection open. The error is READONLY only if the node
-// is no longer the master.
+// A definite rejection by the log leaves the connection open. The error is READONLY only if the
+// node is no longer the master.
 func TestRejectedWritesKeepConnectionOpen(t *testing.T) {
 	t.Parallel()
 	r := start(t)

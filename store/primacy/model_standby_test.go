@@ -52,8 +52,8 @@ type standbyModel struct {
 	delays   bool  // the network keeps any one claim, and delivers it at any time, repeatedly
 	overlap  bool  // one operation can be suspended between any two steps while others run
 	boots    bool  // all nodes of a cluster can restart at any time
-	// replacements is how many times a cluster is lost, and a new one is created as a standby at its
-	// addresses. It requires that the third site is unused.
+	// replacements is how many times a cluster is lost, and a new one is created as a standby at
+	// its addresses. It requires that the third site is unused.
 	replacements uint8
 }
 

@@ -162,9 +162,9 @@ func (m *RequestMonitor) Unthrottle() {
 // a long request. The zero value is ready to use. A Bypassable is safe for concurrent use.
 type Bypassable[T any] struct{ last atomic.Pointer[T] }
 
-// Get calls read and returns its result. While a long request holds the store's lock, it returns the
-// previous result instead, or the zero value if there is none. The result is shared between callers
-// and must not be modified.
+// Get calls read and returns its result. While a long request holds the store's lock, it returns
+// the previous result instead, or the zero value if there is none. The result is shared between
+// callers and must not be modified.
 func (b *Bypassable[T]) Get(m *RequestMonitor, read func() T) (value T) {
 	fresh := make(chan T, 1)
 	if !m.Busy() {
