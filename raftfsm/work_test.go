@@ -107,7 +107,7 @@ func TestLimitsRollBackTheTransaction(t *testing.T) {
 		queue  []command.Request
 		reason resp.Error
 	}{
-		"many writes":        {repeat(6, fmt.Sprintf("setrange k %d x", maxOffset)), resp.ErrWork},
+		"many writes":        {append(repeat(1, fmt.Sprintf("setrange k %d x", maxOffset)), repeat(6, "bitop not k k")...), resp.ErrWork},
 		"many arguments":     {repeat(1, "mset"+strings.Repeat(" k v", 110_000)), resp.ErrWork},
 		"many reads":         {append(repeat(1, "setrange k 3000000 x"), repeat(1000, "bitcount k")...), resp.ErrWork},
 		"a script":           {eval("eval", "redis.call('incr', 'n') while true do end"), resp.ErrWork},

@@ -20,8 +20,8 @@ const entryOverhead = 100
 // methods remain valid indefinitely.
 type Entry struct {
 	entry
-	meter  *Meter // charged for copies of the value
-	pruned *Value // replaces the stored value if that has expired fields; see Reader.withoutExpired
+	reader *Reader // charged for copies of the value
+	pruned *Value  // replaces the stored value if that has expired fields; see Reader.withoutExpired
 }
 
 // entry locates a key's slot, which holds a header followed by the key. The zero entry stands for a
@@ -59,14 +59,19 @@ func (e *Entry) Key() string { return e.keyString() }
 
 // Value returns the value, which is immutable. A value of up to MaxCopied bytes is copied, and the
 // copy is charged as work, so a command that reads many values must check Meter.Left as it goes.
-func (e *Entry) Value() Value { return e.unshared().shared() }
+func (e *Entry) Value() Value {
+	if tx := e.reader.tx; tx != nil && e.value.onHeap() {
+		tx.shareString(e.entry)
+	}
+	return e.unshared().shared()
+}
 
 // unshared is like Value, but a multi-block collection may still be changed in place.
 func (e *Entry) unshared() Value {
 	if e.pruned != nil {
 		return *e.pruned
 	}
-	e.meter.Spend(int64(e.value.size))
+	e.reader.Spend(int64(e.value.size))
 	return e.keys.copyOut(nil, e.value)
 }
 
@@ -112,7 +117,7 @@ func (r *Reader) handle(e entry) *Entry {
 	if len(r.handles) == cap(r.handles) {
 		r.handles = make([]Entry, 0, handleChunk)
 	}
-	r.handles = append(r.handles, Entry{entry: e, meter: &r.Meter})
+	r.handles = append(r.handles, Entry{entry: e, reader: r})
 	return &r.handles[len(r.handles)-1]
 }
 

@@ -88,6 +88,8 @@ const (
 	LookupWork = 100
 	// ChangeWork is the cost of writing, or finding and removing, one element of a collection.
 	ChangeWork = 1000
+	// HashedPerWork is the number of bytes that can be hashed for one unit of work.
+	HashedPerWork = 8
 
 	// treeWork is the cost of copying the path to a block of a large collection, which is necessary
 	// when the collection is shared.

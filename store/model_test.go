@@ -269,6 +269,8 @@ func (p *pair) change(tx *store.Tx, db int, key string) {
 	case p.rnd.IntN(2) == 0:
 		k.expireTime = max(p.randomExpireTime(), 0)
 		tx.SetExpireTime(e, k.expireTime)
+	case k.typ == store.TypeString && p.rnd.IntN(3) > 0:
+		k.value = p.editString(tx, e, key, k.value)
 	case k.typ == store.TypeString:
 		suffix := fmt.Sprint(p.rnd.IntN(1000))
 		tx.Append(e, []byte(suffix))
@@ -284,6 +286,30 @@ func (p *pair) change(tx *store.Tx, db int, key string) {
 		}
 	}
 	p.model.put(db, key, k)
+}
+
+// editString overwrites or extends a string several times, and returns the new value. A value that
+// was read in between must not change.
+func (p *pair) editString(tx *store.Tx, e *store.Entry, key, value string) string {
+	for range 1 + p.rnd.IntN(3) {
+		var read []byte
+		if p.rnd.IntN(4) == 0 {
+			read = e.Value().Bytes()
+		}
+		want := []byte(value)
+		want = append(want, make([]byte, []int{0, 0, 1, 5000}[p.rnd.IntN(4)]+max(1-len(want), 0))...)
+		s := tx.EditString(e, len(want))
+		for range 1 + p.rnd.IntN(3) {
+			text := fmt.Sprint(p.rnd.Uint64())
+			from := p.rnd.IntN(len(want))
+			s.Change(from, from+copy(want[from:], text), func(b []byte) { copy(b, text) })
+		}
+		if s.Store([]byte(key)); read != nil && string(read) != value {
+			p.t.Fatalf("editing %s changed a value that had been read", key)
+		}
+		value = string(want)
+	}
+	return value
 }
 
 func (p *pair) set(tx *store.Tx, db int, key string) {

@@ -152,7 +152,7 @@ type Savepoint struct {
 // completes or UndoTo rolls back to an earlier one.
 func (tx *Tx) Savepoint() Savepoint {
 	tx.sessions.settle()
-	tx.undo.last = len(tx.undo.changes)
+	tx.undo.last, tx.held.values = len(tx.undo.changes), nil // UndoTo needs the current values
 	return Savepoint{
 		changes: tx.undo.last, events: len(tx.events), recorded: len(tx.changes), merged: len(tx.merges.overwritten),
 		held: tx.held.bytes, ops: tx.store.sys.Ops, op: tx.op, rng: tx.rng, edits: tx.undo.edits.Savepoint(),

@@ -98,23 +98,20 @@ func putBit(b []byte, i int64, bit byte) {
 }
 
 func setBit(tx *store.Tx, e *store.Entry, op bitOp) resp.Value {
-	old := stringIn(e)
-	length := max(int64(len(old)), op.offset/8+1)
-	if !fits(tx, length) {
-		return resp.Err(resp.ErrTooBig)
+	s, err := editString(tx, e, op.offset/8+1)
+	if err != nil {
+		return resp.Err(err)
 	}
-	was, is := bitAt(old, op.offset), byte(resp.Flag(op.on).Int64())
-	if was != is || length > int64(len(old)) {
-		value := resized(tx, old, length)
-		putBit(value, op.offset, is)
-		adoptString(tx, op.key, value, store.KeepTTL, "setbit")
+	at, was, is := int(op.offset/8), bitAt(s.Bytes(), op.offset), byte(resp.Flag(op.on).Int64())
+	if was != is || at >= len(s.Bytes()) {
+		s.Change(at, at+1, func(b []byte) { putBit(b, op.offset%8, is) })
 	}
+	storeString(tx, &s, op.key, "setbit")
 	return resp.Int(int64(was))
 }
 
-func getBit(_ *store.Reader, e *store.Entry, op bitOp) resp.Value {
-	b := stringIn(e)
-	return resp.Int(int64(bitAt(b, op.offset)))
+func getBit(r *store.Reader, e *store.Entry, op bitOp) resp.Value {
+	return resp.Int(int64(bitAt(r.Borrow(e).Bytes(), op.offset)))
 }
 
 // bitsOp is a BITCOUNT or BITPOS call on a range of the string at key.
@@ -158,13 +155,16 @@ func parseBitCount(args [][]byte) (bitsOp, error) {
 	return op, err
 }
 
+// bitsPerWork is the number of bits that can be scanned for one unit of work.
+const bitsPerWork = 32
+
 func bitCount(r *store.Reader, e *store.Entry, op bitsOp) resp.Value {
-	b := stringIn(e)
+	b := r.Borrow(e).Bytes()
 	from, to := op.bits(b)
 	if from == to || op.reversed() {
 		return resp.Zero
 	}
-	r.Spend((to - from) / 8)
+	r.Spend((to - from) / bitsPerWork)
 	n := 0
 	for ; from < to && from%8 != 0; from++ {
 		n += int(bitAt(b, from))
@@ -216,9 +216,8 @@ func bitPos(r *store.Reader, e *store.Entry, op bitsOp) resp.Value {
 	if e == nil {
 		return resp.Int(-int64(op.bit))
 	}
-	b := e.Value().Bytes()
+	b := r.Borrow(e).Bytes()
 	from, to := op.bits(b)
-	r.Spend((to - from) / 8)
 	none := uint64(0) // a 64-bit word in which no bit has the wanted value
 	if op.bit == 0 {
 		none = math.MaxUint64
@@ -228,11 +227,13 @@ func bitPos(r *store.Reader, e *store.Entry, op bitsOp) resp.Value {
 		case i%64 == 0 && i+64 <= to && binary.LittleEndian.Uint64(b[i/8:]) == none:
 			i += 64
 		case bitAt(b, i) == op.bit:
+			r.Spend((i - from) / bitsPerWork)
 			return resp.Int(i)
 		default:
 			i++
 		}
 	}
+	r.Spend((to - from) / bitsPerWork)
 	if op.noEnd && op.bit == 0 && from < to {
 		return resp.Int(to)
 	}
@@ -332,7 +333,8 @@ func combineBits(tx *store.Tx, op bitwiseOp) resp.Value {
 		remove(tx, op.to)
 		return resp.Zero
 	}
-	result := resized(tx, list[0], int64(length))
+	tx.Spend(copyWork(length))
+	result := append(make([]byte, 0, length), list[0]...)[:length]
 	if op.one {
 		op.combine = oneBits(length)
 	}
@@ -350,6 +352,7 @@ func combineBits(tx *store.Tx, op bitwiseOp) resp.Value {
 		}
 		op.combine(result, b)
 	}
-	adoptString(tx, op.to, result, 0, "set")
+	tx.Set(op.to, store.StringValue(result), 0)
+	tx.Notify(store.ClassString, "set", op.to)
 	return resp.Int(int64(length))
 }

@@ -167,11 +167,13 @@ func (f *bitNumber) read(b []byte) int64 {
 	return f.truncate(n)
 }
 
-func (f *bitNumber) write(b []byte, n int64) {
-	for i := int64(f.bits) - 1; i >= 0; i-- {
-		putBit(b, f.offset+i, byte(n&1))
-		n >>= 1
-	}
+func (f *bitNumber) write(s *store.StringEditor, n int64) {
+	s.Change(int(f.offset/8), int(f.offset+int64(f.bits)+7)/8, func(b []byte) {
+		for i := int64(f.bits) - 1; i >= 0; i-- {
+			putBit(b, f.offset%8+i, byte(n&1))
+			n >>= 1
+		}
+	})
 }
 
 // next applies the operation to the old value and returns the result. ok is false on overflow.
@@ -200,22 +202,20 @@ func (f *bitNumber) next(old int64) (n int64, ok bool) {
 }
 
 func bitField(tx *store.Tx, e *store.Entry, op bitFieldOp) resp.Value {
-	old := stringIn(e)
 	if op.length == 0 {
-		return readFields(&tx.Reader, old, op.fields)
+		return bitFieldRO(&tx.Reader, e, op)
 	}
 	if tx.Spend(bitFieldWork * int64(len(op.fields))); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
-	length := max(int64(len(old)), op.length)
-	if !fits(tx, length) {
-		return resp.Err(resp.ErrTooBig)
+	s, err := editString(tx, e, op.length)
+	if err != nil {
+		return resp.Err(err)
 	}
-	value, changed := resized(tx, old, length), false
 	replies := make([]resp.Value, len(op.fields))
 	for i := range op.fields {
 		f := &op.fields[i]
-		was := f.read(value)
+		was := f.read(s.Bytes())
 		replies[i] = resp.Int(was)
 		if f.do == fieldGet {
 			continue
@@ -225,23 +225,15 @@ func bitField(tx *store.Tx, e *store.Entry, op bitFieldOp) resp.Value {
 			replies[i] = resp.Null
 			continue
 		}
-		f.write(value, n)
-		changed = changed || n != was || length > int64(len(old))
+		if n != was || op.length > int64(len(s.Bytes())) {
+			f.write(&s, n)
+		}
 		if f.do == fieldAdd {
 			replies[i] = resp.Int(n)
 		}
 	}
-	if changed {
-		adoptString(tx, op.key, value, store.KeepTTL, "setbit")
-	}
+	storeString(tx, &s, op.key, "setbit")
 	return resp.Array(replies...)
-}
-
-func readFields(r *store.Reader, b []byte, fields []bitNumber) resp.Value {
-	if r.Spend(bitFieldWork * int64(len(fields))); r.Left() < 0 {
-		return resp.Err(resp.ErrWork)
-	}
-	return resp.ArrayOf(fields, func(f bitNumber) resp.Value { return resp.Int(f.read(b)) })
 }
 
 func parseBitFieldRO(args [][]byte) (bitFieldOp, error) {
@@ -253,6 +245,9 @@ func parseBitFieldRO(args [][]byte) (bitFieldOp, error) {
 }
 
 func bitFieldRO(r *store.Reader, e *store.Entry, op bitFieldOp) resp.Value {
-	b := stringIn(e)
-	return readFields(r, b, op.fields)
+	if r.Spend(bitFieldWork * int64(len(op.fields))); r.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	b := r.Borrow(e).Bytes()
+	return resp.ArrayOf(op.fields, func(f bitNumber) resp.Value { return resp.Int(f.read(b)) })
 }

@@ -15,6 +15,7 @@ const (
 	blockWork  = 2500 // copying one block during a batch
 	readWork   = 50   // reading an element sequentially
 	searchWork = 700  // searching for an element
+	seekWork   = 200  // searching near the previous search, where the blocks are cached
 	valueWork  = 200  // building the reply for an element, including its memory
 )
 

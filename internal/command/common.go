@@ -154,12 +154,6 @@ func setString(tx *store.Tx, key, value []byte, expireTime int64, event string) 
 	tx.Notify(store.ClassString, event, key)
 }
 
-// adoptString is like setString, but takes ownership of value, which avoids copying a large one.
-func adoptString(tx *store.Tx, key, value []byte, expireTime int64, event string) {
-	tx.Set(key, store.StringValue(value), expireTime)
-	tx.Notify(store.ClassString, event, key)
-}
-
 // remove deletes key, records the event, and reports whether the key existed.
 func remove(tx *store.Tx, key []byte) bool {
 	if !tx.Delete(key) {

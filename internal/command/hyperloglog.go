@@ -34,6 +34,7 @@ func HyperLogLogSpecs() []*Spec {
 // Work charged for operations on HyperLogLog sketches. See store.Meter.
 const (
 	sketchWork      = 40_000  // reading all registers
+	sketchRunWork   = 10      // reading one byte of a sparse sketch
 	sketchMergeWork = 400_000 // updating all registers
 	sketchAddWork   = 50      // adding an element; a sparse sketch costs 1 more per byte
 )
@@ -87,15 +88,19 @@ func pfadd(tx *store.Tx, op namesOp) resp.Value {
 // unionOf returns the union of the sketches at keys, ignoring missing keys.
 func unionOf(r *store.Reader, keys [][]byte) (*hyperloglog.Union, error) {
 	u := new(hyperloglog.Union)
+	r.Spend(sketchWork)
 	for _, key := range keys {
-		if r.Spend(sketchWork); r.Left() < 0 {
-			return nil, resp.ErrWork
-		}
 		_, s, err := findSketch(r, key)
 		if err != nil {
 			return nil, err
 		}
-		if s != nil && u.Add(s) != nil {
+		if s == nil {
+			continue
+		}
+		if r.Spend(min(sketchRunWork*int64(len(s.Bytes())), sketchWork)); r.Left() < 0 {
+			return nil, resp.ErrWork
+		}
+		if u.Add(s) != nil {
 			return nil, resp.ErrCorruptHLL
 		}
 	}

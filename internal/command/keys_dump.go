@@ -59,7 +59,7 @@ func chargeStreamDump(r *store.Reader, s collection.Stream) {
 		}
 	}
 	for g := range s.Groups() {
-		if r.Spend(searchWork * int64(8+3*s.ConsumerCount(g.Name))); r.Left() < 0 {
+		if r.Spend(seekWork * int64(8+3*s.ConsumerCount(g.Name))); r.Left() < 0 {
 			return
 		}
 	}
@@ -205,10 +205,9 @@ func restore(tx *store.Tx, op restoreOp) resp.Value {
 }
 
 // decodePayload returns the value in a DUMP payload. A hash whose fields have all expired decodes
-// as an empty hash. Compressed data may expand to at most proto-max-bulk-len bytes. If old is
-// not nil, the result is its stream with the payload appended.
+// as an empty hash. If old is not nil, the result is its stream with the payload appended.
 func decodePayload(tx *store.Tx, op *restoreOp, old *store.Entry) (store.Value, error) {
-	limit := min(tx.Left(), tx.System().Settings.MaxBulkBytes)
+	limit := tx.Left() / 2 // storing the data costs as much again
 	r, err := rdb.NewReader(op.payload, limit)
 	if err != nil || op.append && r.Kind() != rdb.StreamKind {
 		return store.Value{}, resp.ErrPayloadData
@@ -239,7 +238,7 @@ func decodePayload(tx *store.Tx, op *restoreOp, old *store.Entry) (store.Value, 
 	case loadErr != nil:
 		return store.Value{}, loadErr
 	case errors.Is(r.Err(), rdb.ErrTooLarge):
-		return store.Value{}, resp.ErrTooBig
+		return store.Value{}, resp.ErrWork
 	case r.Err() != nil || !unique:
 		return store.Value{}, resp.ErrPayloadData
 	}

@@ -129,7 +129,7 @@ func TestRestoreRejectsOversizedPayloads(t *testing.T) {
 	item = binary.BigEndian.AppendUint32(item, uint32(len(packed)))
 	item = binary.BigEndian.AppendUint32(append(item, 0x80), uint32(size))
 	item = append(item, packed...)
-	for items, want := range map[int]string{5: "+OK", 50: "-" + string(resp.ErrTooBig)} {
+	for items, want := range map[int]string{5: "+OK", 50: "-" + string(resp.ErrWork)} {
 		body := append([]byte{1, byte(items)}, bytes.Repeat(item, items)...)
 		if got := ask(t, m, "RESTORE", fmt.Sprint("list", items), "0", string(withFooter(body))).String(); got != want {
 			t.Errorf("%d bytes expanding to %d: got %s, want %s", len(body), items*size, got, want)

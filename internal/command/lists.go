@@ -197,7 +197,7 @@ func lrem(tx *store.Tx, e *store.Entry, op indexOp) resp.Value {
 	}
 	l.DeleteFunc(from, func(item []byte) (remove, more bool) {
 		// Charge for the bytes too, because retained items may be copied.
-		tx.Spend(readWork + int64(len(item)))
+		tx.Spend(compareWork + int64(len(item)))
 		remove = bytes.Equal(item, op.item)
 		if remove {
 			removed++
@@ -223,6 +223,9 @@ func ltrim(tx *store.Tx, e *store.Entry, op rangeOp) resp.Value {
 	return resp.OK
 }
 
+// compareWork is the cost of comparing the next item of a list with a value, excluding its bytes.
+const compareWork = 15
+
 // occurrences iterates over the indexes at which want occurs in l. It starts at the given end of
 // the list and examines at most limit items.
 func occurrences(r *store.Reader, l *collection.List, want []byte, from end, limit int) iter.Seq[int] {
@@ -232,9 +235,9 @@ func occurrences(r *store.Reader, l *collection.List, want []byte, from end, lim
 			if examined == limit || r.Left() < 0 {
 				return
 			}
-			r.Spend(readWork)
+			r.Spend(compareWork)
 			if len(item) == len(want) {
-				r.Spend(int64(len(item)))
+				r.Spend(copyWork(len(item)))
 			}
 			at := examined
 			if from == lastEnd {

@@ -23,13 +23,13 @@ func TestSearchesAreCharged(t *testing.T) {
 	ask(t, m, "ZADD", "scored", "1", strings.Repeat("m", size))
 	ask(t, m, "PFADD", "sketch", "element")
 	for line, minWork := range map[string]int64{
-		"LPOS l other":               items * 50,
-		"LPOS l other RANK -1":       items * 50,
-		"LINSERT l AFTER other item": items * 50,
-		"LREM l -1 other":            items * 50,
-		"LREM l 0 other":             items * 50,
-		"BITCOUNT b":                 size,
-		"BITPOS b 1":                 size,
+		"LPOS l other":               items * 15,
+		"LPOS l other RANK -1":       items * 15,
+		"LINSERT l AFTER other item": items * 15,
+		"LREM l -1 other":            items * 15,
+		"LREM l 0 other":             items * 15,
+		"BITCOUNT b":                 size / 4,
+		"BITPOS b 1":                 size / 5,
 		"BITOP NOT to b":             size,
 		"BITOP XOR to b b b b":       4 * size,
 		"LCS c b LEN":                100 * size / 64,

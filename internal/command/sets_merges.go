@@ -58,9 +58,7 @@ var (
 
 const mergeWork = 100
 
-// members iterates over the result of merging the sets at the given keys. The work is charged up
-// front.
-func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], error) {
+func setsAt(r *store.Reader, keys [][]byte) ([]collection.Set, error) {
 	sets := make([]collection.Set, len(keys))
 	for i, key := range keys {
 		e, err := find(r, key, store.TypeSet)
@@ -68,6 +66,16 @@ func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], err
 			return nil, err
 		}
 		sets[i] = r.Set(e)
+	}
+	return sets, nil
+}
+
+// members iterates over the result of merging the sets at the given keys. The work is charged up
+// front.
+func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], error) {
+	sets, err := setsAt(r, keys)
+	if err != nil {
+		return nil, err
 	}
 	limit, size := int64(0), int64(0) // upper bounds on the result's member count and size in bytes
 	for _, s := range m.superset(sets) {
@@ -135,15 +143,19 @@ func parseInterCard(args [][]byte) (interCardOp, error) {
 }
 
 func sintercard(r *store.Reader, op interCardOp) resp.Value {
+	if op.limit > 0 { // unlike a merge, lookups are charged only until the limit is reached
+		if _, err := setsAt(r, op.keys); err != nil {
+			return resp.Err(err)
+		}
+		return zinterCard(r, combineOp{keys: op.keys, limit: op.limit})
+	}
 	members, err := intersection.members(r, op.keys)
 	if err != nil {
 		return resp.Err(err)
 	}
 	n := int64(0)
 	for range members {
-		if n++; n == op.limit {
-			break
-		}
+		n++
 	}
 	return resp.Int(n)
 }

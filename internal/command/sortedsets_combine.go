@@ -290,12 +290,17 @@ func intersect(r *store.Reader, in []source, a aggregate) []collection.Member {
 	return common
 }
 
+// probeWork returns the cost of looking up a member of the first input in the others.
+func probeWork(m collection.Member, in []source) int64 {
+	return valueWork + searchWork*int64(len(in)-1) + int64(len(m.Name)*len(in))
+}
+
 // eachCommon calls fn for each member that is in all inputs, until fn returns false. It sorts the
 // inputs by size, and the members passed to fn come from the smallest input.
 func eachCommon(r *store.Reader, in []source, fn func(m collection.Member) bool) {
 	smallestFirst(in)
 	for m := range in[0].all() {
-		if r.Spend((searchWork + int64(len(m.Name))) * int64(len(in))); r.Left() < 0 {
+		if r.Spend(probeWork(m, in)); r.Left() < 0 {
 			return
 		}
 		missing := func(s source) bool {
@@ -311,7 +316,7 @@ func eachCommon(r *store.Reader, in []source, fn func(m collection.Member) bool)
 func subtract(r *store.Reader, in []source, _ aggregate) []collection.Member {
 	var left []collection.Member
 	for m := range in[0].all() {
-		if r.Spend((searchWork + int64(len(m.Name))) * int64(len(in))); r.Left() < 0 {
+		if r.Spend(probeWork(m, in)); r.Left() < 0 {
 			return nil
 		}
 		has := func(s source) bool {

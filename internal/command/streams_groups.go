@@ -133,9 +133,10 @@ func destroyGroup(tx *store.Tx, op groupOp) resp.Value {
 	if err != nil || s.e == nil {
 		return resp.ErrOr(err, resp.Err(resp.ErrNoStream))
 	}
-	tx.SpendChanges(8)
+	tx.Spend(searchWork)
 	deleted := s.DeleteGroup(op.group.Name)
 	if deleted {
+		tx.SpendChanges(8)
 		s.storeMetadata("xgroup-destroy")
 	}
 	return resp.Flag(deleted)

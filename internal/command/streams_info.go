@@ -98,7 +98,7 @@ func describeEach[T any](r *store.Reader, items iter.Seq[T], limit int64, descri
 
 // record returns a map reply, and charges for building it and for the lookups behind it.
 func (x *streamInfo) record(list ...field) resp.Value {
-	x.r.Spend(searchWork * int64(len(list)))
+	x.r.Spend(4*seekWork + valueWork*int64(len(list)))
 	return fields(list...)
 }
 

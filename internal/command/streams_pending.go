@@ -1,8 +1,10 @@
 package command
 
 import (
+	"bytes"
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/decimal"
@@ -19,7 +21,7 @@ func pendingSpecs() []*Spec {
 		},
 		{
 			Name: "xpending", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Tips: nondeterministic(), Since: "5.0.0", LexBounds: true,
-			Complexity: "O(N) in the number of pending entries examined, or of consumers for the summary",
+			Complexity: "O(N) in the number of pending entries examined, or of their consumers for the summary",
 			Summary:    "Summarizes or lists a consumer group's pending entries, which have been delivered but not acknowledged.",
 			Syntax:     "key group [[IDLE min-idle-time] start end count [consumer]]",
 			Do:         Reads(parseXPending, xpending),
@@ -163,7 +165,7 @@ func ownedFrom(r *store.Reader, s *collection.Stream, group, consumer []byte, fr
 	return func(yield func(collection.PendingEntry) bool) {
 		for id := range s.OwnedFrom(group, consumer, from) {
 			p, _ := s.Pending(group, id)
-			if r.Spend(searchWork); r.Left() < 0 || !yield(p) {
+			if r.Spend(seekWork + readWork); r.Left() < 0 || !yield(p) {
 				return
 			}
 		}
@@ -185,14 +187,13 @@ func pendingSummary(r *store.Reader, s *collection.Stream, group []byte) resp.Va
 		return resp.Array(resp.Zero, resp.Null, resp.Null, resp.NullArray)
 	}
 	var consumers []resp.Value
-	for c := range s.Consumers(group) {
-		if r.Spend(2 * searchWork); r.Left() < 0 {
-			break
+	for name, n := range s.Owners(group) {
+		if r.Spend(searchWork); r.Left() < 0 {
+			return resp.Err(resp.ErrWork)
 		}
-		if n := s.OwnedCount(group, c.Name); n > 0 {
-			consumers = append(consumers, row(r, nameReply(r, c.Name), resp.BulkInt(int64(n))))
-		}
+		consumers = append(consumers, row(r, nameReply(r, name), resp.BulkInt(int64(n))))
 	}
+	slices.SortFunc(consumers, func(a, b resp.Value) int { return bytes.Compare(a.Elems()[0].Bytes(), b.Elems()[0].Bytes()) })
 	least, greatest := s.PendingRange(group)
 	return resp.Array(resp.Int(int64(total)), idReply(least), idReply(greatest), resp.Array(consumers...))
 }

@@ -271,7 +271,7 @@ func (c *consumerEdit) deliver(count int64, noAck bool, budget deliveryBudget) (
 	from, first := c.SearchAfter(c.group.LastID), c.FirstID()
 	for i := from; i < c.Len() && int64(i-from) < count && (i == from || !budget.spent()); i++ {
 		e := c.At(i)
-		c.tx.Spend(searchWork)
+		c.tx.Spend(seekWork)
 		replies = append(replies, copyEntry(&c.tx.Reader, e))
 		c.group.EntriesRead = countersOf(&c.Stream, first).readThrough(&c.group, e.ID)
 		if c.group.LastID = e.ID; !noAck {
@@ -289,7 +289,7 @@ func (c *consumerEdit) redeliver(after collection.StreamID, count int64, budget 
 			break
 		}
 		after = p.ID
-		c.tx.Spend(4 * searchWork)
+		c.tx.Spend(4 * seekWork)
 		i, exists := c.Search(p.ID)
 		if !exists {
 			replies = append(replies, resp.Array(idReply(p.ID), resp.NullArray))

@@ -37,6 +37,31 @@ func TestApproximateTrimmingMatchesRedis(t *testing.T) {
 	}
 }
 
+// An operator can find and list the consumers that workers have leaked. Polling for pending entries
+// costs nothing for idle consumers.
+func TestLeakedConsumersCanBeListed(t *testing.T) {
+	const leaked = 40_000
+	m := newMemory(t, 2)
+	ask(t, m, "XGROUP", "CREATE", "jobs", "workers", "0", "MKSTREAM")
+	for i, name := range []string{"b", "aa", "b", ""} {
+		ask(t, m, "XADD", "jobs", strconv.Itoa(i+1), "f", "v")
+		ask(t, m, "XREADGROUP", "GROUP", "workers", name, "STREAMS", "jobs", ">")
+	}
+	for i := range leaked {
+		ask(t, m, "XGROUP", "CREATECONSUMER", "jobs", "workers", fmt.Sprintf("worker-%029d", i))
+	}
+	if reply, work := workOf(t, m, "XINFO", "CONSUMERS", "jobs", "workers"); len(reply.Elems()) != leaked+3 || work > 2000*leaked {
+		t.Errorf("XINFO CONSUMERS listed %d consumers for %d units of work", len(reply.Elems()), work)
+	}
+	if _, work := workOf(t, m, "XPENDING", "jobs", "workers"); work > leaked {
+		t.Errorf("XPENDING costs %d units of work", work)
+	}
+	const want = `[:4 "1-0" "4-0" [["" "1"] ["aa" "1"] ["b" "2"]]]`
+	if got := script.Render(ask(t, m, "XPENDING", "jobs", "workers")); got != want {
+		t.Errorf("XPENDING replied %s, want %s", got, want)
+	}
+}
+
 // For entries of any size, approximate trimming stays within its documented bounds.
 func TestApproximateTrimmingIsBounded(t *testing.T) {
 	mem := newMemory(t, 2)
@@ -73,8 +98,8 @@ func TestLargeBacklogIsDeliveredInParts(t *testing.T) {
 	delivered := 0
 	for reply := do("XREADGROUP GROUP g c STREAMS s >"); reply.Len() > 0; reply = do("XREADGROUP GROUP g c STREAMS s >") {
 		n := reply.Elems()[1].Len()
-		if delivered += n; n > 16_000 || n < 14_000 && delivered < entries {
-			t.Errorf("one call delivered %d entries, but the documentation says about 15,000", n)
+		if delivered += n; n > 20_000 || n < 17_000 && delivered < entries {
+			t.Errorf("one call delivered %d entries, but the documentation says about 180 per ms of work-limit", n)
 		}
 	}
 	claimed := 0

@@ -100,13 +100,17 @@ func (op *rangeOp) resolve(n int64) (from, to int64) {
 // treat such a range as empty, even if the resolve method would clamp it to the first byte.
 func (op *rangeOp) reversed() bool { return op.start < 0 && op.end < 0 && op.start > op.end }
 
-func getRange(_ *store.Reader, e *store.Entry, op rangeOp) resp.Value {
-	b := stringIn(e)
+func getRange(r *store.Reader, e *store.Entry, op rangeOp) resp.Value {
+	b := r.Borrow(e).Bytes()
 	if op.reversed() {
 		return emptyBulk
 	}
 	from, to := op.resolve(int64(len(b)))
-	return bulkBytes(b[from:to])
+	if to-from > store.MaxCopied {
+		return bulkBytes(stringIn(e)[from:to])
+	}
+	r.Spend(to - from)
+	return bulkBytes(clone(b[from:to]))
 }
 
 func getExSpecs() []*Spec {

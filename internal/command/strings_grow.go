@@ -1,8 +1,6 @@
 package command
 
 import (
-	"bytes"
-
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
 )
@@ -99,29 +97,30 @@ func paddingWrites[T any](parse func(args [][]byte) (T, error), apply func(tx *s
 }
 
 func setRange(tx *store.Tx, e *store.Entry, op setRangeOp) resp.Value {
-	old := stringIn(e)
 	if len(op.value) == 0 {
-		return resp.Int(int64(len(old)))
+		return resp.Int(int64(len(tx.Borrow(e).Bytes())))
 	}
-	length := max(int64(len(old)), op.offset+int64(len(op.value)))
-	if !fits(tx, length) {
-		return resp.Err(resp.ErrTooBig)
+	end := op.offset + int64(len(op.value))
+	s, err := editString(tx, e, end)
+	if err != nil {
+		return resp.Err(err)
 	}
-	value := resized(tx, old, length)
-	copy(value[op.offset:], op.value)
-	adoptString(tx, op.key, value, store.KeepTTL, "setrange")
-	return resp.Int(length)
+	s.Change(int(op.offset), int(end), func(b []byte) { copy(b, op.value) })
+	storeString(tx, &s, op.key, "setrange")
+	return resp.Int(int64(len(s.Bytes())))
 }
 
-// resized returns a copy of b, padded with zeros to the given length, which must be at least
-// len(b). If no padding is needed, it uses bytes.Clone, which is faster for long values because it
-// does not zero the new memory.
-func resized(tx *store.Tx, b []byte, length int64) []byte {
-	tx.Spend(copyWork(int(length)))
-	if length == int64(len(b)) {
-		return bytes.Clone(b)
+// editString opens the string in e, which may be nil, for changes to its first length bytes.
+func editString(tx *store.Tx, e *store.Entry, length int64) (store.StringEditor, error) {
+	if !fits(tx, max(length, int64(len(tx.Borrow(e).Bytes())))) {
+		return store.StringEditor{}, resp.ErrTooBig
 	}
-	long := make([]byte, length)
-	copy(long, b)
-	return long
+	return tx.EditString(e, int(length)), nil
+}
+
+// storeString stores the string and records the event, unless the string is unchanged.
+func storeString(tx *store.Tx, s *store.StringEditor, key []byte, event string) {
+	if s.Store(key) {
+		tx.Notify(store.ClassString, event, key)
+	}
 }

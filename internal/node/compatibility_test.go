@@ -217,17 +217,14 @@ failover. These results are implementation-specific:
 The following behavior differs from Redis:
 
 - Generated IDs, delivery times and idle times are based on [cluster time](../consistency.md).
-- XREADGROUP and XAUTOCLAIM return fewer entries than requested if delivering all of them would
-  delay other commands for too long. One call returns at most about 15,000 small entries. Call the
-  command again for the rest, advancing the ID or cursor as usual. If many blocked consumers are
-  woken at once, some may get only one entry.
+- XREADGROUP and XAUTOCLAIM return fewer entries than requested if delivering all of them would take
+  more than half of the [work limit](../consistency.md#command-limits). By default, XREADGROUP then
+  delivers about 180,000 small entries. Call the command again for the rest, advancing the ID or
+  cursor as usual. If many blocked consumers are woken at once, some may get only one entry.
 - A blocked XREAD reads the stream again after it has changed, so it may return several new entries
   at once, and does not return an entry that was removed in the meantime. After adding a stream's
   final entry, set a TTL instead of deleting the key. A blocked XREADGROUP is served before any
   later command, as in Redis.
-- If a consumer has more than about 100,000 pending entries, XGROUP DELCONSUMER exceeds the
-  [work limit](../consistency.md#command-limits), and so may XPENDING with IDLE. List the entries in
-  batches with plain XPENDING, and acknowledge or claim them first.
 - Changing a consumer group, as XACK does, invalidates the stream in client-side caches.
 - NOGROUP errors truncate key and group names that are longer than 8 bytes.
 `

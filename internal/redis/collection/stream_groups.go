@@ -1,8 +1,11 @@
 package collection
 
 import (
+	"bytes"
 	"iter"
 	"slices"
+
+	"github.com/holdfast/holdfast/internal/sys/codec"
 )
 
 // MaxStreamName is the maximum length in bytes of the name of a consumer group or consumer. Each
@@ -211,6 +214,28 @@ func (s *Stream) PendingRange(group []byte) (least, greatest StreamID) {
 // OwnedCount returns the number of a consumer's pending entries.
 func (s *Stream) OwnedCount(group, consumer []byte) int {
 	return s.t.scopeLen(new(keyBuffer).scope(tagOwned, group, consumer))
+}
+
+// Owners iterates over the names of the consumers that have pending entries, with the number of
+// those entries. The order is unspecified. It takes O(log n) time for each.
+func (s *Stream) Owners(group []byte) iter.Seq2[[]byte, int] {
+	return func(yield func([]byte, int) bool) {
+		var b, owner keyBuffer
+		prefix := b.scope(tagOwned, group)
+		prefix = prefix[:len(prefix)-1]
+		for from := s.t.position(prefix); from < s.t.root.n; {
+			rest, inGroup := bytes.CutPrefix(records.name(s.t.at(from)), prefix)
+			if !inGroup {
+				return
+			}
+			name := (&codec.Reader{Rest: rest}).Bytes()
+			to := s.t.scopeEnd(owner.scope(tagOwned, group, name))
+			if !yield(name, to-from) {
+				return
+			}
+			from = to
+		}
+	}
 }
 
 // OwnedFrom iterates in order over the IDs of a consumer's pending entries that are at least from.
