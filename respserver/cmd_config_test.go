@@ -69,12 +69,10 @@ func TestConfigSetAnswersHalfClosedClients(t *testing.T) {
 	})
 }
 
-// P7: CONFIG GET limits the number and length of its patterns so that matching stays fast.
-func TestConfigGetLimitsPatterns(t *testing.T) {
+// P7: CONFIG GET accepts any number of patterns, unless matching them takes too long.
+func TestConfigGetLimitsMatching(t *testing.T) {
 	t.Parallel()
 	p := start(t).dial(t)
-	rejection := "!" + string(resp.ErrConfigPatterns)
-	p.want("CONFIG GET"+strings.Repeat(" x", 1024), "[]")
-	p.want("CONFIG GET"+strings.Repeat(" x", 1025), rejection)
-	p.want("CONFIG GET *["+strings.Repeat("x", 16<<10), rejection)
+	p.want("CONFIG GET"+strings.Repeat(" x*", 20_000), "[]")
+	p.want("CONFIG GET"+strings.Repeat(" *", 1_000_000), "!"+string(resp.ErrPattern))
 }

@@ -191,13 +191,12 @@ func (c *client) runLocal(s *step) {
 	c.replies.sendDeferred()
 }
 
-// Local commands are exempt from the work limit, so their replies have separate limits.
-const (
-	// maxLocalArgs limits the argument count of a command that builds one reply per argument.
-	maxLocalArgs = 16 << 10
-	// maxLocalReplies limits the reply memory of all local commands in a transaction.
-	maxLocalReplies = 4 << 20
-)
+// localReplyLimit returns the memory that the reply to a local command, or to all local commands
+// of a transaction, may use. These commands are exempt from the work limit.
+func (s *Server) localReplyLimit() int64 { return max(s.cfg.PendingBudget/2, 4<<20) }
+
+// replyBytesPerArg estimates the reply memory of a command that builds one reply per argument.
+const replyBytesPerArg = 256
 
 // collectsReplies reports whether a local command may build a reply for each argument before it
 // sends any. WATCH has only one reply. The subscription commands send their replies one by one,
@@ -220,8 +219,8 @@ func (c *client) callLocal(s *step) resp.Value {
 	switch {
 	case s.call.entry.clusterOnly && !c.cluster:
 		v = resp.Err(resp.ErrNoCluster)
-	case len(s.call.Args) > maxLocalArgs && c.collectsReplies(s.call.Spec):
-		v = resp.Err(resp.ErrWork)
+	case replyBytesPerArg*int64(len(s.call.Args)) > c.srv.localReplyLimit() && c.collectsReplies(s.call.Spec):
+		v = resp.Err(resp.ErrReplyMemory)
 	default:
 		v = s.call.Spec.Do.Local(c, s.call.Args)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/infoapi"
 	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/frontend/topology"
+	"github.com/holdfast/holdfast/internal/redis/glob"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -92,12 +93,12 @@ func (n *fakeNode) Replicas() []topology.ReplicaState {
 
 func (n *fakeNode) Rewrite() error { return errors.New("The server is running without a config file") }
 
-func (n *fakeNode) Get(pattern string) []config.Setting {
+func (n *fakeNode) Match(pattern string, work *glob.Work) []config.Setting {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var out []config.Setting
 	for _, name := range []string{"databases", "maxclients", "timeout"} {
-		if pattern == "*" || strings.EqualFold(pattern, name) {
+		if glob.MatchFoldWithin(work, pattern, name) {
 			out = append(out, config.Setting{Name: name, Value: n.mu.settings[name]})
 		}
 	}

@@ -144,7 +144,7 @@ func (c *client) finishExec(s *step, elapsed time.Duration, slow *activity.Break
 	if t.hasLocals {
 		all = make([]resp.Value, len(t.queue))
 	}
-	executing, budget := c.seg.executing, int64(maxLocalReplies)
+	executing, budget := c.seg.executing, c.srv.localReplyLimit()
 	c.seg.executing = true // a local command must not rerun the segment that contains its EXEC
 	for i := range t.queue {
 		q := &t.queue[i]
@@ -176,7 +176,7 @@ func (c *client) localInExec(q *call, muted bool, budget *int64) resp.Value {
 	// The user's ACL rules may have changed since MULTI, even within this transaction.
 	err := cmp.Or(checkAuth(c, q.entry, q.Args), checkPermission(c, q.entry, q.Args))
 	if err == nil && *budget < 0 {
-		err = resp.ErrWork
+		err = resp.ErrReplyMemory
 	}
 	if err != nil {
 		reply := resp.Err(err)
@@ -198,13 +198,8 @@ func (c *client) localInExec(q *call, muted bool, budget *int64) resp.Value {
 
 func (c *client) inExec() bool { return c.seg.executing }
 
-const (
-	// maxWatched limits the number of watched keys. Because EXEC writes the keys to the log, their
-	// total size is subject to the same limit as the transaction queue.
-	maxWatched = 100_000
-	// watchSearchDepth is the number of watched keys that are searched for a duplicate.
-	watchSearchDepth = 64
-)
+// watchSearchDepth is the number of watched keys that are searched for a duplicate.
+const watchSearchDepth = 64
 
 // watchList holds the watched keys and their versions at the time of WATCH.
 type watchList struct {
@@ -302,7 +297,7 @@ func watch(c *client, args [][]byte) resp.Value {
 	c.runSegment()
 	w := &c.watched
 	names, size := w.missing(c.sess.db, args[1:])
-	if len(w.keys)+len(names) > maxWatched || w.size+size > c.srv.runtimeConfig().queueLimit() {
+	if w.size+size > c.srv.runtimeConfig().queueLimit() {
 		return resp.Err(resp.ErrTooManyWatched)
 	}
 	names = copyArgs(names, size)

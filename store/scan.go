@@ -18,12 +18,17 @@ const (
 	cursorEnd  = uint64(1) << cursorBits
 )
 
+// minScan is the number of entries after which Scan stops at an expired one. A read is repeated
+// until it finds no expired keys, so a long one might never succeed while keys keep expiring.
+const minScan = 10_000
+
 // position returns the cursor that points to the entry.
 func (e entry) position() uint64 { return e.hash >> (64 - cursorBits) }
 
 // Scan calls fn for the selected database's live entries in hash order, starting at the cursor. It
 // returns the next cursor, or 0 at the end. The count specifies how many entries to visit,
-// including expired ones; Scan visits more if several entries share a cursor. The cost is O(count).
+// including expired ones; Scan visits more if several entries share a cursor. After 10,000 entries,
+// it also stops at an expired one or at the work limit. The cost is O(count).
 //
 // Cursors are stateless and less than 2^44. They are valid on every node with the same hash seed,
 // regardless of inserts and removals. A key that exists throughout an iteration is visited exactly
@@ -45,7 +50,7 @@ func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 			if e.position() < from || !e.linked { // already visited, or removed by fn
 				continue
 			}
-			if seen >= count && e.position() != last {
+			if (seen >= count || seen >= minScan && (e.anyExpired(r.now) || r.Left() < 0)) && e.position() != last {
 				return e.position()
 			}
 			seen, last = seen+1, e.position()

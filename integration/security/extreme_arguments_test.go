@@ -148,7 +148,7 @@ func (h *target) attackWithCommands(t *testing.T) {
 	h.client.MustDo(t, "SET", "huge", huge)
 	h.client.MustDo(t, append([]string{"RPUSH", "list"}, slices.Repeat([]string{"1"}, 2000)...)...)
 	h.expectError(t, resp.ErrWork, []string{"SORT", "list", "BY", "nosort", "GET", huge})
-	h.expectError(t, resp.ErrWork, repeatedInTransaction(1000, "BITFIELD", "huge", "SET", "u1", "0", "0")...)
+	h.expectError(t, resp.ErrWork, repeatedInTransaction(1000, "BITOP", "NOT", "huge", "huge")...)
 	h.client.MustDo(t, "DEL", "huge", "list")
 }
 
@@ -156,7 +156,7 @@ func (h *target) attackWithReplies(t *testing.T) {
 	t.Helper()
 	const connections = 40
 	n := h.Nodes[h.WaitMaster(harness.Timeout)]
-	h.expectError(t, resp.ErrWork, repeatedInTransaction(10_000, "INFO", "everything")...)
+	h.expectError(t, resp.ErrReplyMemory, repeatedInTransaction(10_000, "INFO", "everything")...)
 	h.client.MustDo(t, "SETRANGE", "huge", "12000000", "x")
 	neverRead(t, n.SentinelAddr(), connections, append([]string{"COMMAND", "DOCS"}, slices.Repeat([]string{"sentinel"}, 1000)...))
 	closeAll := neverRead(t, n.Addr(), connections, []string{"DUMP", "huge"}, []string{"DUMP", "huge"})

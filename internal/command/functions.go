@@ -250,14 +250,14 @@ func parseFunctionList(args [][]byte) (op functionListOp, err error) {
 // to compile the libraries after a restart, which is slow.
 func (x *scripting) functionList() Handler {
 	h := Reads(parseFunctionList, func(r *store.Reader, op functionListOp) resp.Value {
-		return x.listFunctions(r.Scripts(), matcher{pattern: op.pattern, left: matchWork, reader: r}, op)
+		return x.listFunctions(r.Scripts(), newMatcher(r, op.pattern), op)
 	})
 	h.Frozen = func(f *store.Frozen, _ int, args [][]byte) resp.Value {
 		op, err := parseFunctionList(args)
 		if err != nil {
 			return resp.Err(err)
 		}
-		return x.listFunctions(f.System().Scripts, matcher{pattern: op.pattern, left: matchWork}, op)
+		return x.listFunctions(f.System().Scripts, newFrozenMatcher(f, op.pattern), op)
 	}
 	return h
 }
@@ -265,7 +265,7 @@ func (x *scripting) functionList() Handler {
 func (x *scripting) listFunctions(stored *store.Scripts, m matcher, op functionListOp) resp.Value {
 	var list []resp.Value
 	for name, code := range stored.All(store.ScriptLibrary) {
-		if op.pattern != nil && !glob.MatchFoldWithin(&m.left, m.pattern, name) {
+		if op.pattern != nil && !m.matchesWith(glob.MatchFoldWithin, name) {
 			continue
 		}
 		l, err := x.engine.Library(code)

@@ -250,7 +250,7 @@ func hscan(r *store.Reader, e *store.Entry, op scanOp) resp.Value {
 	if op.cursor != 0 && h.Small() { // Scan hashes every name, including those that it skips
 		r.Spend(readWork * int64(h.Len()))
 	}
-	next := h.Scan(op.cursor, op.count, func(f collection.Field) {
+	next := h.Scan(op.cursor, p.count, func(f collection.Field) {
 		if !p.includes(f.Name) {
 			return
 		}

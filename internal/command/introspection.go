@@ -67,8 +67,11 @@ func listReply(t *Table, options [][]byte) resp.Value {
 		category := string(arg)
 		return t.list(func(s *Spec) bool { return s.acl.In(category) })
 	case is(kind, "pattern"):
-		m := matcher{pattern: arg, left: commandListWork}
-		return m.reply(t.list(func(s *Spec) bool { return glob.MatchFoldWithin(&m.left, m.pattern, s.FullName()) }))
+		left := glob.Work(commandListWork)
+		if list := t.list(func(s *Spec) bool { return glob.MatchFoldWithin(&left, arg, s.FullName()) }); left > 0 {
+			return list
+		}
+		return resp.Err(resp.ErrPattern)
 	case is(kind, "module"):
 		return resp.Array() // modules are not supported
 	}

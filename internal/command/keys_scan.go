@@ -66,7 +66,7 @@ func nameList(names []string) resp.Value {
 
 func keys(r *store.Reader, pattern []byte) resp.Value {
 	var list []string
-	m := matcher{pattern: pattern, left: matchWork, reader: r}
+	m := newMatcher(r, pattern)
 	for cursor := uint64(0); ; {
 		cursor = r.Scan(cursor, keysPerStep, func(e *store.Entry) {
 			if key := e.Key(); m.matches(key) && r.CanSeeKey(key) {
@@ -82,13 +82,13 @@ func keys(r *store.Reader, pattern []byte) resp.Value {
 
 func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 	var list []string
-	m := matcher{pattern: pattern, left: matchWork}
+	m := newFrozenMatcher(f, pattern)
 	err := f.EachKey(db, func(key string) error {
 		if m.matches(key) && f.CanSeeKey(key) {
 			list = append(list, key)
 		}
 		if m.exhausted() {
-			return resp.ErrPattern
+			return resp.ErrWork
 		}
 		return nil
 	})
@@ -98,44 +98,51 @@ func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 	return nameList(list)
 }
 
-// These limits prevent a call from holding the lock for too long while matching long patterns and
-// keys. A call may spend about 100 ms, plus a per-key allowance that typical keys never exhaust.
 const (
-	matchWork   = 1 << 24
-	matchPerKey = 1 << 12
 	// matchStepWork is the cost of one matching step.
 	matchStepWork = 3
+	// matchPerKey is the number of steps that each name adds to a matcher's budget. Typical names
+	// need fewer, so a frozen view of any size can be searched.
+	matchPerKey = 1 << 12
 )
 
-// matcher matches names against a pattern within a work limit.
+// matcher matches names against a pattern within the work limit.
 type matcher struct {
 	pattern []byte
 	left    glob.Work
-	reader  *store.Reader // reader whose meter is charged for matching; may be nil
+	reader  *store.Reader // reader whose meter is charged for matching; nil for a frozen view
 }
 
-func (m *matcher) matches(name string) bool {
+func newMatcher(r *store.Reader, pattern []byte) matcher {
+	return matcher{pattern: pattern, left: glob.Work(r.Left()/matchStepWork + 1), reader: r}
+}
+
+func newFrozenMatcher(f *store.Frozen, pattern []byte) matcher {
+	settings := f.System().Settings
+	return matcher{pattern: pattern, left: glob.Work(settings.WorkLimit() / matchStepWork)}
+}
+
+func (m *matcher) matches(name string) bool { return m.matchesWith(glob.MatchWithin, name) }
+
+func (m *matcher) matchesWith(match func(work *glob.Work, pattern []byte, name string) bool, name string) bool {
 	if m.exhausted() {
 		return false
 	}
 	m.left += matchPerKey
 	before := m.left
-	matched := glob.MatchWithin(&m.left, m.pattern, name)
+	matched := match(&m.left, m.pattern, name)
 	if m.reader != nil {
 		m.reader.Spend(matchStepWork * int64(before-m.left))
 	}
 	return matched
 }
 
-// exhausted reports whether a work limit has been reached. From then on, no name matches.
+// exhausted reports whether the work limit has been reached. From then on, no name matches.
 func (m *matcher) exhausted() bool { return m.left <= 0 || m.reader != nil && m.reader.Left() < 0 }
 
-// reply returns v, or an error if v is incomplete because a limit was reached.
+// reply returns v, or an error if v is incomplete because the limit was reached.
 func (m *matcher) reply(v resp.Value) resp.Value {
-	switch {
-	case m.left <= 0:
-		return resp.Err(resp.ErrPattern)
-	case m.exhausted():
+	if m.exhausted() {
 		return resp.Err(resp.ErrWork)
 	}
 	return v
@@ -150,12 +157,8 @@ type scanOp struct {
 	noValues bool
 }
 
-const (
-	// defaultScanCount is the number of keys or elements visited if COUNT is omitted.
-	defaultScanCount = 10
-	// maxScanCount caps COUNT, so that a call holds the lock for only a few milliseconds.
-	maxScanCount = 10_000
-)
+// defaultScanCount is the number of keys or elements visited if COUNT is omitted.
+const defaultScanCount = 10
 
 func parseScan(args [][]byte) (scanOp, error) { return parseScanOptions(args[1:], "type") }
 
@@ -197,7 +200,7 @@ func parseScanOptions(args [][]byte, extra string) (scanOp, error) {
 			if n < 1 {
 				return scanOp{}, resp.ErrSyntax
 			}
-			op.count = int(min(n, maxScanCount))
+			op.count = int(n)
 		default:
 			return scanOp{}, resp.ErrSyntax
 		}
@@ -227,7 +230,7 @@ func parseCursor(text []byte) (uint64, bool) {
 
 func scan(r *store.Reader, op scanOp) resp.Value {
 	p := op.page(r)
-	next := r.Scan(op.cursor, op.count, func(e *store.Entry) {
+	next := r.Scan(op.cursor, p.count, func(e *store.Entry) {
 		if !op.ofType(e) {
 			return
 		}
@@ -242,11 +245,12 @@ func scan(r *store.Reader, op scanOp) resp.Value {
 // page collects the results of one scan call.
 type page struct {
 	matcher
-	list []resp.Value
+	count int // COUNT, reduced so that a call that exceeds the work limit stops soon afterward
+	list  []resp.Value
 }
 
 func (op *scanOp) page(r *store.Reader) page {
-	return page{matcher: matcher{pattern: op.pattern, left: matchWork, reader: r}}
+	return page{matcher: newMatcher(r, op.pattern), count: min(op.count, int(r.Left()/readWork)+1)}
 }
 
 // includes reports whether the named element belongs in the reply, and charges for the check.
@@ -257,7 +261,7 @@ func (p *page) includes(name []byte) bool {
 		}
 	}
 	p.reader.Spend(valueWork)
-	return true
+	return !p.exhausted()
 }
 
 func (p *page) reply(next uint64) resp.Value {

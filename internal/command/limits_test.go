@@ -49,6 +49,20 @@ func TestStringsGrowUpToTheLimits(t *testing.T) {
 	}
 }
 
+// A request copies a large string once, however many bits or ranges it changes and reads.
+func TestManyChangesToALargeStringFitWorkLimit(t *testing.T) {
+	m := newMemory(t, 2)
+	ask(t, m, "SETRANGE", "filter", "12000000", "x")
+	m.evalInt(t, 3000, `
+		for i = 1, 1000 do
+			redis.call('SETBIT', 'filter', i * 90000, 1 - redis.call('GETBIT', 'filter', i * 90000))
+			redis.call('BITFIELD', 'filter', 'SET', 'u1', i * 90000 + 8, 1, 'SET', 'u1', 95000000 + i, 0)
+			redis.call('SETRANGE', 'filter', 12000001 + i, redis.call('GETRANGE', 'filter', 0, 0) == '\0' and '@' or '')
+			redis.call('EXPIRE', 'filter', 100)
+		end
+		return redis.call('BITCOUNT', 'filter') - 4`)
+}
+
 // Stored values are unaffected by later changes to the command's buffers or to a copy of the key.
 func TestValuesAreCopies(t *testing.T) {
 	m := newMemory(t, 2)
@@ -138,27 +152,24 @@ func names(v resp.Value) []string {
 	return out
 }
 
-// P7: however large COUNT is, one SCAN call visits a limited number of keys while holding the lock.
-// The next call continues from there.
-func TestScanCapsCount(t *testing.T) {
+// SCAN honors any COUNT. However, a long call ends at an expired key, because it would otherwise
+// have to be repeated for as long as keys keep expiring.
+func TestLongScanEndsAtExpiredKey(t *testing.T) {
 	const keys = 25_000
 	m := newMemory(t, 2)
 	for i := range keys {
 		ask(t, m, "SET", strconv.Itoa(i), "v")
 	}
-	seen, calls, cursor := 0, 0, "0"
-	for calls == 0 || cursor != "0" {
-		page := ask(t, m, "SCAN", cursor, "COUNT", "9223372036854775807")
-		cursor = string(page.Elems[0].Text)
-		if n := len(page.Elems[1].Elems); n > 10_000 {
-			t.Fatalf("one call returned %d keys", n)
-		} else {
-			seen += n
-		}
-		calls++
+	all := ask(t, m, "SCAN", "0", "COUNT", "9223372036854775807").Elems[1].Strings()
+	if len(all) != keys {
+		t.Fatalf("SCAN returned %d of %d keys", len(all), keys)
 	}
-	if seen != keys || calls > 4 {
-		t.Errorf("SCAN returned %d of %d keys in %d calls", seen, keys, calls)
+	ask(t, m, "PEXPIRE", all[20_000], "1")
+	m.now += 10
+	first := ask(t, m, "SCAN", "0", "COUNT", "1000000")
+	rest := ask(t, m, "SCAN", string(first.Elems[0].Text), "COUNT", "1000000")
+	if a, b := len(first.Elems[1].Elems), len(rest.Elems[1].Elems); a != 20_000 || a+b != keys-1 {
+		t.Errorf("two calls returned %d and %d keys, want 20000 and the rest", a, b)
 	}
 }
 
@@ -167,6 +178,7 @@ func TestScanCapsCount(t *testing.T) {
 // matching any number of typical keys.
 func TestPathologicalPatternsAreRejected(t *testing.T) {
 	m := newMemory(t, 2)
+	m.setScriptLimits(100, 0)
 	ask(t, m, "SET", strings.Repeat("a", 1<<16), "v")
 	hard := "*" + strings.Repeat("a", 1<<14) + "b"
 	class := "*[" + strings.Repeat("b", 1<<14) + "]"
@@ -174,7 +186,7 @@ func TestPathologicalPatternsAreRejected(t *testing.T) {
 		for _, args := range [][]string{
 			{"KEYS", pattern}, {"SCAN", "0", "MATCH", pattern}, {"COMMAND", "LIST", "FILTERBY", "PATTERN", "*[" + strings.Repeat("b", 1<<20) + "]"},
 		} {
-			if got := ask(t, m, args...); got.Err() == nil || !strings.Contains(got.String(), "pattern") {
+			if got := ask(t, m, args...); string(got.Text) != string(resp.ErrWork) && string(got.Text) != string(resp.ErrPattern) {
 				t.Errorf("%s with a pathological pattern replied %.60s", args[0], got)
 			}
 		}

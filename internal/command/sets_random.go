@@ -95,7 +95,7 @@ func srandmember(r *store.Reader, e *store.Entry, op randomOp) resp.Value {
 func sscan(r *store.Reader, e *store.Entry, op scanOp) resp.Value {
 	from := pick(r, e, int64(op.count))
 	s, p := from.set(), op.page(r)
-	next := s.Scan(op.cursor, op.count, func(member []byte) {
+	next := s.Scan(op.cursor, p.count, func(member []byte) {
 		if p.includes(member) {
 			p.list = append(p.list, from.bulk(member))
 		}

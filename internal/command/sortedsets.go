@@ -264,7 +264,7 @@ func memberScanSpecs() []*Spec {
 func zscan(r *store.Reader, e *store.Entry, op scanOp) resp.Value {
 	from := pick(r, e, int64(op.count))
 	z, p := from.sortedSet(), op.page(r)
-	next := z.Scan(op.cursor, op.count, func(m collection.Member) {
+	next := z.Scan(op.cursor, p.count, func(m collection.Member) {
 		if p.includes(m.Name) {
 			p.list = append(p.list, from.bulk(m.Name), resp.Bulk(resp.AppendDouble(nil, m.Score)))
 		}

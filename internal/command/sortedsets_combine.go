@@ -292,7 +292,15 @@ func intersect(r *store.Reader, in []source, a aggregate) []collection.Member {
 
 // probeWork returns the cost of looking up a member of the first input in the others.
 func probeWork(m collection.Member, in []source) int64 {
-	return valueWork + searchWork*int64(len(in)-1) + int64(len(m.Name)*len(in))
+	work := int64(readWork + len(m.Name)*len(in))
+	for i := range in[1:] {
+		if in[0].plain != nil && in[i+1].plain != nil { // all sets have the same order
+			work += seekWork
+		} else {
+			work += searchWork
+		}
+	}
+	return max(work, valueWork)
 }
 
 // eachCommon calls fn for each member that is in all inputs, until fn returns false. It sorts the

@@ -59,26 +59,31 @@ func (s *Settings) OnSubmit(fn Submit) {
 	s.mu.submit = fn
 }
 
-// Get returns the directives that match a case-insensitive glob pattern, sorted by name. It
-// includes foreign directives and returns secrets as empty strings.
-func (s *Settings) Get(pattern string) []Setting {
+// Get returns the directive with the given case-insensitive name, if there is one. It includes
+// foreign directives and returns secrets as empty strings.
+func (s *Settings) Get(name string) []Setting {
+	items := allItems()
+	i, found := slices.BinarySearchFunc(items, strings.ToLower(name), func(it item, name string) int { return strings.Compare(it.name, name) })
+	if !found {
+		return nil
+	}
+	return []Setting{{items[i].name, items[i].get(s.Config())}}
+}
+
+// Match is like Get, but for a glob pattern, and sorts the result by name. It subtracts the cost of
+// matching from work. Once that is used up, no further names match.
+func (s *Settings) Match(pattern string, work *glob.Work) (found []Setting) {
+	if !strings.ContainsAny(pattern, `*?[\`) {
+		return s.Get(pattern)
+	}
 	c := s.Config()
-	var found []Setting
-	work := glob.Work(matchWork)
 	for _, item := range allItems() {
-		if item.hidden && !strings.EqualFold(pattern, item.name) {
-			continue
-		}
-		if glob.MatchFoldWithin(&work, pattern, item.name) {
+		if !item.hidden && glob.MatchFoldWithin(work, pattern, item.name) {
 			found = append(found, Setting{item.name, item.get(c)})
 		}
 	}
 	return found
 }
-
-// matchWork is the budget for glob matching in a single call to Get. Once the budget is exhausted,
-// no further names match.
-const matchWork = 1 << 22
 
 // item is one entry of a CONFIG GET reply.
 type item struct {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/glob"
 )
 
 // set runs CONFIG SET with name-value pairs.
@@ -101,7 +102,8 @@ func TestGet(t *testing.T) {
 		"[a":                nil,
 		"nothing":           nil,
 	} {
-		if got := s.Get(pattern); !slices.Equal(got, want) {
+		work := glob.Work(1 << 20)
+		if got := s.Match(pattern, &work); !slices.Equal(got, want) {
 			t.Errorf("%q: got %q, want %q", pattern, got, want)
 		}
 	}

@@ -6,14 +6,16 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/glob"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // Settings backs the CONFIG command. Errors are sent to the client with the prefix "ERR ", unless
 // they are of type resp.Error.
 type Settings interface {
-	// Get returns the settings that match a case-insensitive glob pattern, sorted by name.
-	Get(pattern string) []config.Setting
+	// Match returns the settings that match a case-insensitive glob pattern, sorted by name. It
+	// subtracts the cost of matching from work.
+	Match(pattern string, work *glob.Work) []config.Setting
 	// Set changes the given settings atomically. If ctx is canceled before Set completes, the
 	// outcome is unknown.
 	Set(ctx context.Context, pairs []config.Setting) error
@@ -32,21 +34,19 @@ func configSpec() *command.Spec {
 	return command.ContainerSpec("config", "2.0.0", "5.0.0", "A container for server configuration commands.", get, set, reset, rewrite)
 }
 
+// configGetWork limits the pattern matching of CONFIG GET to about a second.
+const configGetWork = 300_000_000
+
 func configGet(c Conn, args [][]byte) resp.Value {
-	// Limit the number and size of the patterns, because each is matched against every directive. A
-	// request that names all directives (about 10 KiB) still fits.
-	const maxPatterns, maxPatternBytes = 1024, 16 << 10
-	size := 0
-	for _, pattern := range args[2:] {
-		size += len(pattern)
-	}
-	if len(args[2:]) > maxPatterns || size > maxPatternBytes {
-		return resp.Err(resp.ErrConfigPatterns)
-	}
-	seen := make(map[string]bool)
+	const settingWork = 100 // formatting a setting that has matched
+	work, seen := glob.Work(configGetWork), make(map[string]bool)
 	var pairs []resp.Value
 	for _, pattern := range args[2:] {
-		for _, p := range c.Node().Settings.Get(string(pattern)) {
+		found := c.Node().Settings.Match(string(pattern), &work)
+		if work -= settingWork * glob.Work(len(found)); work <= 0 {
+			return resp.Err(resp.ErrPattern)
+		}
+		for _, p := range found {
 			name := strings.ToLower(p.Name)
 			if seen[name] {
 				continue

@@ -308,8 +308,6 @@ const (
 	// ErrMemoryLimit is returned for a command that adds data when this node or too many of its
 	// peers are close to the process memory limit. It uses the same code as ErrOOM.
 	ErrMemoryLimit = Error("OOM command not allowed when used memory > 'memory-limit'.")
-	// ErrConfigPatterns is returned when the patterns of a CONFIG GET would take too long to match.
-	ErrConfigPatterns = Error("ERR CONFIG GET accepts at most 1024 patterns totaling 16 KiB")
 	// ErrPattern is returned when matching a pattern would block other clients for too long.
 	ErrPattern = Error("ERR pattern is too expensive to match against names of this length")
 	// ErrWork is returned for a command, script or transaction that would block other clients for

@@ -44,6 +44,8 @@ const (
 	// ErrClientAttrTooLong is returned when a client name, library name or library version is too
 	// long.
 	ErrClientAttrTooLong = Error("ERR client name or library attribute exceeds 1024 bytes")
+	// ErrReplyMemory rejects a server or connection command whose reply may be too large to buffer.
+	ErrReplyMemory = Error("ERR reply would use too much of memory-limit; send fewer arguments or commands at once")
 	// ErrTooManyWatched is returned when a WATCH would exceed the memory limit for watched keys.
 	ErrTooManyWatched = Error("ERR too many watched keys")
 	// ErrFixedUsers is the reply to ACL SETUSER and ACL DELUSER on the Sentinel port.
