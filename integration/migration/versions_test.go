@@ -18,6 +18,7 @@ import (
 type sourceServer struct {
 	path, name string // name is, for example, "Redis 7.0.15"
 	major      int    // the Redis major version that the server is compatible with
+	releases   bool   // the server has XNACK
 }
 
 // sourceServers returns one binary for each version of redis-server or valkey-server on the PATH.
@@ -25,7 +26,8 @@ type sourceServer struct {
 func sourceServers(t testing.TB) (list []sourceServer) {
 	t.Helper()
 	for _, b := range testkit.RedisBinaries() {
-		list = append(list, sourceServer{b.Path, b.String(), b.Version[0]})
+		releases := strings.HasPrefix(b.String(), "Redis") && slices.Compare(b.Version[:], []int{8, 8}) >= 0
+		list = append(list, sourceServer{b.Path, b.String(), b.Version[0], releases})
 	}
 	if len(list) == 0 {
 		t.Fatal("redis-server is not on the PATH")
@@ -142,7 +144,10 @@ func (s *versionTest) write(to *testkit.Client) {
 	})
 	lines = append(lines, []string{"DISCARD"}, []string{"SELECT", "0"}, []string{"DEL", "timed"})
 	for _, line := range newerWrites {
-		lines = append(lines, strings.Fields(line))
+		// Only Redis 8.8 can replicate released entries from Holdfast.
+		if !strings.HasPrefix(line, "XNACK") || s.old.releases {
+			lines = append(lines, strings.Fields(line))
+		}
 	}
 	if _, err := to.Pipeline(lines...); err != nil {
 		s.Fatal(err)
