@@ -154,7 +154,7 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 // hitLimit reports whether a handler's error reply is one that Redis may not have returned. Such an
 // error aborts the whole transaction or script, which was written for Redis and does not expect it.
 func (c *Call) hitLimit(reply resp.Value) bool {
-	switch resp.Error(reply.Bytes()) { //nolint:exhaustive // Redis has the other errors too
+	switch resp.Error(reply.Bytes()) {
 	case resp.ErrWork, resp.ErrFunctionsFull, resp.ErrLibraryLimit, resp.ErrTooManyUsers:
 		return true
 	case resp.ErrTooBig: // the parser rejects sizes beyond Redis's own maximum

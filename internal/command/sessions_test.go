@@ -95,7 +95,7 @@ func TestHugeSessionsCannotEscapeRevocation(t *testing.T) {
 	m.want(t, "+OK", passportPolicy)
 	m.want(t, "+OK", "SET sess:long", `{"a":"`+strings.Repeat("x", size/2)+`"`+owner)
 	m.want(t, "+OK", "SET sess:deep", `{"a":`+strings.Repeat("[", 100_000)+strings.Repeat("]", 100_000)+owner)
-	m.want(t, "-"+string(resp.ErrWork), "SET sess:dense", `{"a":[`+strings.Repeat(`"",`, size/3)+`0]`+owner)
+	m.want(t, "-"+string(resp.ErrSessionValue), "SET sess:dense", `{"a":[`+strings.Repeat(`"",`, size/3)+`0]`+owner)
 	if _, work, _ := m.measure([]string{"EXPIRE", "sess:long", "100"}, 1); work > 10*store.KeyWork {
 		t.Errorf("EXPIRE was charged %d, so it has read the value", work)
 	}
