@@ -24,6 +24,7 @@ type applier struct {
 
 	level  int   // apply level of the current entry
 	work   int64 // work used by the current entry so far
+	budget int64 // value of work at which the current operation, or the requests, must end
 	counts struct{ commands, reads, expired, expiredFields, evicted uint64 }
 	ended  []endedWait  // waiters released by the current unit; reused
 	laps   latency.Laps // measures command latency for entries that this node proposed
@@ -85,15 +86,16 @@ func (a *applier) Denied(c *command.Call, why acl.Denial, object []byte) {
 }
 
 // maxEntryWork is an entry's work budget, enough for about 16,000 keys or one large value. Once it
-// is spent, the entry's remaining requests are deferred. This rarely happens.
+// is spent, the entry's remaining requests are deferred. This rarely happens. Each of the node's own
+// operations has a separate budget of the same size, so they cannot starve the requests.
 const maxEntryWork = 16 << 20
 
 // begin resets the applier for a new entry. level must not exceed Level.
-func (a *applier) begin(level uint64) { a.level, a.work = int(level), 0 }
+func (a *applier) begin(level uint64) { a.level, a.work, a.budget = int(level), 0, maxEntryWork }
 
 // exhausted reports whether the entry has used up its work budget. The result is the same on all
 // nodes. The master puts the remaining requests into a later entry.
-func (a *applier) exhausted() bool { return a.work > maxEntryWork }
+func (a *applier) exhausted() bool { return a.work > a.budget }
 
 // Keys are prefetched for a group of prefetchUnits units at a time. Groups with fewer than
 // minPrefetchKeys keys are skipped.
@@ -262,16 +264,20 @@ func (a *applier) exec(tx *store.Tx, x *unitPayload) resp.Value {
 func (a *applier) tick(tx *store.Tx, keys []store.ExpiredKey) {
 	tx.Begin(0)
 	for i := range keys {
-		if keys[i].DB < tx.Databases() {
+		if keys[i].DB < tx.Databases() && a.mayRemove(tx) {
 			tx.Expire(keys[i])
 		}
 	}
 }
 
+// mayRemove reports whether a tick or eviction has work left for another key. The master proposes
+// the keys that remain again.
+func (a *applier) mayRemove(tx *store.Tx) bool { return a.work+tx.Work() <= a.budget && tx.Left() >= 0 }
+
 func (a *applier) evict(tx *store.Tx, keys []store.EvictedKey) {
 	tx.Begin(0)
 	for i := range keys {
-		if keys[i].DB < tx.Databases() {
+		if keys[i].DB < tx.Databases() && a.mayRemove(tx) {
 			tx.Evict(keys[i])
 		}
 	}

@@ -143,7 +143,7 @@ func (s *scenario) play(t *testing.T, split func(reqs []command.Request) [][]com
 			seen = append(seen, outcomes(r.submit(slices.Clone(reqs)...))...)
 			pause(r)
 		}
-		expired, _ := r.store.Expired(nil, r.fsm.Now(), 100)
+		expired := r.store.Expired(nil, r.fsm.Now(), 100)
 		if err := r.prop.Expire(t.Context(), expired); err != nil {
 			t.Fatal(err)
 		}

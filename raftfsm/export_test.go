@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"strconv"
 
@@ -196,4 +197,34 @@ func Export(w io.Writer, r io.Reader) error {
 // SessionsEntry encodes an entry with one step of background work for session policies.
 func SessionsEntry(timestamp int64) []byte {
 	return append(appendHeader(nil, entryHeader{level: 1, timestamp: timestamp}, 1), byte(unitSessions))
+}
+
+// OwnEntries returns an entry for every kind of unit that the node proposes itself, built to act on
+// as much of st as it can. A kind that has no encoder here gets a nil entry.
+func OwnEntries(st *store.Store, timestamp int64, s store.Settings) map[byte][]byte {
+	evicted, _ := store.NewEvictor(st, 1).Choose(timestamp, 1<<62, maxEvicted, defaultSamples)
+	units := map[unitKind][]byte{
+		unitTick:      appendTick(nil, st.Expired(nil, timestamp, maxTickKeys)),
+		unitEviction:  appendEviction(nil, evicted),
+		unitSessions:  {byte(unitSessions)},
+		unitEstablish: appendEstablish(nil, establishment{node: "n1"}),
+		unitEndWaits:  appendWait(nil, unitEndWaits, store.WaitID{Process: 1}),
+		unitMember:    appendMember([]byte{byte(unitMember)}, store.Member{ID: "n1"}),
+		unitSettings:  appendSettings([]byte{byte(unitSettings)}, s),
+		unitLevel:     {byte(unitLevel)},
+		unitHealth:    appendHealth([]byte{byte(unitHealth)}, nil),
+	}
+	entries := map[byte][]byte{}
+	for kind := unitKind(1); ; kind++ {
+		d := decode([]byte{byte(kind)})
+		switch u, err := newEntryDecoder(Lookup).unit(&d); {
+		case errors.Is(err, ErrNewerEntry):
+			return entries
+		case u.isRequest():
+		case units[kind] == nil:
+			entries[byte(kind)] = nil
+		default:
+			entries[byte(kind)] = append(appendHeader(nil, entryHeader{level: 1, timestamp: timestamp}, 1), units[kind]...)
+		}
+	}
 }

@@ -312,6 +312,9 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction, unitSessions:
 	}
 	reply, events := f.applier.applyUnit(x, f.timestamp, seed)
+	if !x.isRequest() {
+		f.applier.budget = f.applier.work + maxEntryWork
+	}
 	f.report(f.cur.origin, events)
 	switch waiting := f.cfg.Store.WaiterCount() > 0; {
 	// Writes are disabled, so the waiters would never be served.

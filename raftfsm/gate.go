@@ -124,7 +124,7 @@ func (p *Proposer) failLeftovers(left leftovers) {
 
 // Expire commits the removal of keys, at most 512 per entry, and returns nil once the removal is
 // applied locally. Concurrent calls share entries. A key is removed only if its expire time has
-// passed and has not been changed.
+// passed and has not been changed. If the removals are expensive, some of the keys may remain.
 func (p *Proposer) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 	return p.execute(ctx, &p.mu.ticks, newTicks(keys)...)
 }

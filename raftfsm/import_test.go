@@ -166,14 +166,14 @@ func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 	}
 	late := fmt.Sprint(end + 1)
 	wantOutcomes(t, r.submit(r.step(2, "persist kept", "pexpireat prolonged "+fmt.Sprint(end+10_000), "set late v pxat "+late, "persist late")), ok)
-	if expired, _ := r.store.Expired(nil, r.fsm.Now(), 10); len(expired) > 0 {
+	if expired := r.store.Expired(nil, r.fsm.Now(), 10); len(expired) > 0 {
 		t.Errorf("%v are reported as expired", expired)
 	}
 	if r.value("kept") != "v" || r.value("prolonged") != "v" || r.value("late") != "v" {
 		t.Error("a key whose TTL the source extended is missing")
 	}
 	wantOutcomes(t, r.submit(r.enter(primacy.Primary)), ok)
-	if expired, _ := r.store.Expired(nil, r.fsm.Now(), 10); len(expired) != 1 || expired[0].Key != "expiring" {
+	if expired := r.store.Expired(nil, r.fsm.Now(), 10); len(expired) != 1 || expired[0].Key != "expiring" {
 		t.Errorf("%v are expired after the import, want only the key whose TTL was not extended", expired)
 	}
 	r.replay(r.table)

@@ -237,7 +237,7 @@ func (r *policyRun) revoke() {
 
 func (r *policyRun) expireAndEvict() {
 	st := r.nodes[0].store
-	expired, _ := st.Expired(nil, r.now, modelKeys*2)
+	expired := st.Expired(nil, r.now, modelKeys*2)
 	r.apply(raftfsm.TickEntry(r.now, expired...))
 	maps.DeleteFunc(r.m.otherDB, func(_ string, k *modelKey) bool { return k.expired(r.now) })
 	for name := range r.m.keys {

@@ -45,9 +45,9 @@ func (p *Proposer) expireCycle(ctx context.Context, buf []store.ExpiredKey) {
 	}
 	p.requestEviction()
 	for now := p.cfg.FSM.Now(); ; {
-		expired, done := p.cfg.FSM.cfg.Store.Expired(buf[:0], now, expireBatch)
+		expired := p.cfg.FSM.cfg.Store.Expired(buf[:0], now, expireBatch)
 		// After an error, a later cycle or another master removes the keys.
-		if len(expired) == 0 || p.Expire(ctx, expired) != nil || done {
+		if len(expired) == 0 || p.Expire(ctx, expired) != nil {
 			return
 		}
 	}
@@ -65,7 +65,7 @@ func (p *Proposer) maintainSessions(ctx context.Context) bool {
 func (p *Proposer) ExpireAll(ctx context.Context) error {
 	now := p.cfg.FSM.Now()
 	for ctx.Err() == nil {
-		expired, _ := p.cfg.FSM.cfg.Store.Expired(nil, now, expireBatch)
+		expired := p.cfg.FSM.cfg.Store.Expired(nil, now, expireBatch)
 		if len(expired) == 0 {
 			return nil
 		}

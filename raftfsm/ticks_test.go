@@ -183,9 +183,9 @@ func TestFollowerDoesNotExpireKeys(t *testing.T) {
 		if !slices.ContainsFunc(met, func(v store.ExpiredKey) bool { return v.Key == "5" }) {
 			t.Errorf("expired keys: %v", met)
 		}
-		expired, ready := r.store.Expired(nil, r.fsm.Now(), 10_000)
-		if !ready || len(expired) < 600 {
-			t.Fatalf("the first scan found %d of 600 expired keys, done %v", len(expired), ready)
+		expired := r.store.Expired(nil, r.fsm.Now(), 10_000)
+		if len(expired) < 600 {
+			t.Fatalf("the first scan found %d of 600 expired keys", len(expired))
 		}
 	})
 }

@@ -58,7 +58,7 @@ func TestSnapshotsHoldValuesOfAllTypes(t *testing.T) {
 		t.Fatal("the restored state differs")
 	}
 	expire := func(s *store.Store, now int64) string {
-		expired, _ := s.Expired(nil, now, 1000)
+		expired := s.Expired(nil, now, 1000)
 		s.Update(now, 1, func(tx *store.Tx) {
 			for _, v := range expired {
 				tx.Expire(v)

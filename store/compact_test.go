@@ -131,7 +131,7 @@ func TestResultsDoNotAliasSlabs(t *testing.T) {
 	view := s.Freeze()
 	_ = view.Each(0, func(rec store.Record) error { frozen = rec; return nil })
 	view.Release()
-	expired, _ := s.Expired(nil, 5, 1)
+	expired := s.Expired(nil, 5, 1)
 	expiry := s.Update(5, 0, func(tx *store.Tx) { tx.Expire(expired[0]) })[0]
 	command(s, func(tx *store.Tx) { tx.SetString(sessionKey(2), sessionValue(2, 100), 0) })
 

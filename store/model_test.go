@@ -401,10 +401,7 @@ func (p *pair) checkHidden(db int) {
 }
 
 func (p *pair) checkExpired() {
-	expired, done := p.store.Expired(nil, p.now, 1<<20)
-	if !done {
-		p.t.Fatal("Expired did not finish")
-	}
+	expired := p.store.Expired(nil, p.now, 1<<20)
 	want := 0
 	for _, keys := range p.model.dbs {
 		for _, k := range keys {

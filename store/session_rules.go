@@ -144,11 +144,21 @@ func (x *sessionRules) ending(e entry, cause session.Cause) {
 	}
 }
 
-// fieldsExpired ends the session of a hash if the field with its owner has just expired.
+// fieldsExpired must be called right after the expired fields of a hash were removed. It ends the
+// session if the field with the owner was among them. Otherwise the owner is unchanged, so the
+// write needs no evaluation, which could be expensive.
 func (x *sessionRules) fieldsExpired(e entry) {
-	if t := x.tableFor(e); t != nil && (!e.linked || x.tx.Left() >= 0 && x.readOwner(t, e).kind == ownerpath.Anonymous) {
-		x.ending(e, session.Expired)
+	t := x.tableFor(e)
+	if t == nil {
+		return
 	}
+	if e.linked {
+		if text, readable := x.tx.store.seeds.ownerText(&t.Policy.Scope, e.keys.borrow(e.value)); !readable || len(text) > 0 {
+			x.pending = x.pending[:len(x.pending)-1]
+			return
+		}
+	}
+	x.ending(e, session.Expired)
 }
 
 // written records a change to e. added is the resulting change in the number of keys.

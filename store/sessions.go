@@ -119,17 +119,30 @@ func (s *seeds) readOwner(scope *session.Scope, v Value, buf []byte) (result val
 	if scope.Owner == nil {
 		return valueOwner{kind: ownerpath.Owned}
 	}
-	text := v.Bytes()
-	switch name, inHash := scope.Owner.Field(); {
-	case inHash && v.typ == TypeHash:
-		hash := collection.HashOf(v.Body().Borrow(), s.value)
-		field, _ := hash.Get(name)
-		text, result.work = field.Value, ChangeWork
-	case inHash || v.typ != TypeString:
+	text, readable := s.ownerText(scope, v)
+	if !readable {
 		return valueOwner{kind: ownerpath.Unreadable}
+	}
+	if v.typ == TypeHash {
+		result.work = ChangeWork
 	}
 	read := scope.Owner.Read(buf, text, maxOwnerWork)
 	return valueOwner{kind: read.Kind, owner: s.owner(read.Owner), work: result.work + read.Work}
+}
+
+// ownerText returns the string or hash field that contains a value's owner, which is empty for a
+// missing field. readable is false if the scope has no owners or expects another type.
+func (s *seeds) ownerText(scope *session.Scope, v Value) (text []byte, readable bool) {
+	if scope.Owner == nil {
+		return nil, false
+	}
+	name, inHash := scope.Owner.Field()
+	if !inHash || v.typ != TypeHash {
+		return v.Bytes(), !inHash && v.typ == TypeString
+	}
+	hash := collection.HashOf(v.Body().Borrow(), s.value)
+	field, _ := hash.Get(name)
+	return field.Value, true
 }
 
 // owner returns the keyed hash of an owner's name.

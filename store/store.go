@@ -178,15 +178,15 @@ func (s *Store) Update(timestamp int64, seed uint64, fn func(tx *Tx)) []Event {
 	return tx.events
 }
 
-// Expired appends to dst up to limit keys that have expired by now (ms), and reports whether those
-// are all of the expired keys. Each call starts with a different database, and lists a database's
-// keys in the order in which they expired. Later calls keep returning the same keys until they are
-// removed. Expired holds the shared lock for a time proportional to limit.
-func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) (expired []ExpiredKey, done bool) {
+// Expired appends to dst up to limit keys that have expired by now (ms). Each call starts with a
+// different database, and lists a database's keys in the order in which they expired. Later calls
+// keep returning the same keys until they are removed. Expired holds the shared lock for a time
+// proportional to limit.
+func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) []ExpiredKey {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.sys.Primacy.Replicating() {
-		return dst, true // during an import, expiration is left to the import source
+		return dst // during an import, expiration is left to the import source
 	}
 	first := int(s.views.turn.Add(1) % uint64(len(s.dbs)))
 	for i := range s.dbs {
@@ -197,13 +197,13 @@ func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) (expired []Expir
 		}
 		for ref, expireTime := range keys.timers.Due(now) {
 			if limit == 0 {
-				return dst, false
+				return dst
 			}
 			limit--
 			dst = append(dst, ExpiredKey{DB: db, Key: keys.entry(ref).keyString(), ExpireTime: expireTime})
 		}
 	}
-	return dst, true
+	return dst
 }
 
 // Replace replaces the state of s with that of built, which must not be used afterward. Frozen

@@ -290,6 +290,7 @@ func (tx *Tx) notify(class Class, name string, db int, key string) {
 		key = tx.events[n-1].Key
 	} else {
 		key = strings.Clone(key)
+		tx.work += int64(len(key)) / 2
 		tx.hold(len(key))
 	}
 	tx.events = append(tx.events, Event{Class: class, Name: name, DB: db, Key: key})

@@ -292,8 +292,8 @@ func TestUndoLeavesNoTrace(t *testing.T) {
 			tx.Delete([]byte("key:2"))
 			random = tx.Random64()
 		})
-		if expired, done := s.Expired(nil, 5000, 10); len(expired) != 1 || !done {
-			t.Errorf("undone %v: expired %v, %v", undone, expired, done)
+		if expired := s.Expired(nil, 5000, 10); len(expired) != 1 {
+			t.Errorf("undone %v: expired %v", undone, expired)
 		}
 		return s.Digest(), s.Stats(0).UsedBytes, events, random
 	}
@@ -451,7 +451,7 @@ func TestExpiredIsFairAcrossDatabases(t *testing.T) {
 	found := map[int]int{}
 	var expired []store.ExpiredKey
 	for range 16 {
-		expired, _ = s.Expired(expired[:0], 50, 100)
+		expired = s.Expired(expired[:0], 50, 100)
 		if len(expired) > 100 {
 			t.Fatalf("got %d expired keys, want at most 100", len(expired))
 		}
@@ -480,11 +480,11 @@ func TestExpiredNeedsNoCatchingUp(t *testing.T) {
 	for i := range 20_000 {
 		s.LoadRecord(store.Record{DB: 1, Key: fmt.Sprint("k", i), Value: text("v"), ExpireTime: timestamp + 620_000 - int64(i)})
 	}
-	if expired, done := s.Expired(nil, timestamp+600_001, 500); len(expired) != 1 || expired[0].Key != "k19999" || !done {
-		t.Errorf("Expired returned %v, done %v; want k19999, true", expired, done)
+	if expired := s.Expired(nil, timestamp+600_001, 500); len(expired) != 1 || expired[0].Key != "k19999" {
+		t.Errorf("Expired returned %v, want k19999", expired)
 	}
-	if expired, done := s.Expired(nil, timestamp+610_000, 500); len(expired) != 500 || done {
-		t.Errorf("Expired returned %d keys, done %v; want 500, false", len(expired), done)
+	if expired := s.Expired(nil, timestamp+610_000, 500); len(expired) != 500 {
+		t.Errorf("Expired returned %d keys, want 500", len(expired))
 	}
 }
 

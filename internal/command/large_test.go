@@ -110,7 +110,7 @@ func TestLargeValuesDoNotBlockOtherCommands(t *testing.T) {
 		ask(t, m, "COPY", key, "copy", "REPLACE")
 		ask(t, m, "PEXPIRE", "copy", "10")
 		m.now += 10
-		expired, _ := m.store.Expired(nil, m.now, 10)
+		expired := m.store.Expired(nil, m.now, 10)
 		if took := minCPUTime(t, 1, func() { m.update(func(tx *store.Tx) { tx.Expire(expired[0]) }) }); took > 5*limit {
 			t.Errorf("expiring the %s takes %v", key, took)
 		}
