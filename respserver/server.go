@@ -87,12 +87,9 @@ func (s *Server) Reconfigure(t RuntimeConfig) {
 	s.activity.Configure(t.Diagnostics) // first, because a new runtime makes clients reread it
 	s.apis.acl.Log.SetMaxLen(t.ACLLogMaxLen)
 	s.runtime.Store(&t)
-	limit := int64(maxTrackingBytes)
-	if s.cfg.Sentinel { // the port has no keys, but any client can enable tracking
-		limit = s.cfg.PendingBudget
-	}
+	limit := min(maxTrackingBytes, s.cfg.PendingBudget)
 	s.tracking.SetLimits(tracking.Limits{
-		Keys: t.TrackingKeys, QueueBytes: cmp.Or(t.PubSubOutput.Hard, clientconn.MaxPending), TotalBytes: limit,
+		Keys: t.TrackingKeys, TableBytes: limit, QueueBytes: cmp.Or(t.PubSubOutput.Hard, clientconn.MaxPending), TotalBytes: limit,
 	})
 }
 

@@ -203,7 +203,8 @@ const (
 	maxPrefixes = 1024
 )
 
-// maxTrackingBytes limits the memory of all clients' queued invalidations and prefixes.
+// maxTrackingBytes limits the memory of the tracking table and, separately, of all clients' queued
+// invalidations and prefixes. Config.PendingBudget applies instead if it is lower.
 const maxTrackingBytes = 256 << 20
 
 type trackingArgs struct {

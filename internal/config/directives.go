@@ -184,7 +184,7 @@ var clientDirectives = []Directive{
 	{
 		Name: "client-query-buffer-limit", Group: groupClients, Default: "1gb", Mutable: true,
 		Short: "Maximum total size of the commands received from a client but not yet executed.",
-		Long: "All data port clients also share a limit of 512 MiB, which includes queued transactions and watched keys. " +
+		Long: "All data port clients also share a limit of 1/16 of `memory-limit` (60 to 512 MiB), which includes queued transactions and watched keys. " +
 			"When that limit is exceeded, the node disconnects unauthenticated clients first, then those that use the most memory.",
 		kind: memoryKind(func(c *Config) *int64 { return &c.ClientQueryBufferLimit }, minBulk, math.MaxInt64),
 	},
@@ -200,7 +200,7 @@ var clientDirectives = []Directive{
 	{
 		Name: "tracking-table-max-keys", Group: groupClients, Default: "1000000", Mutable: true,
 		Short: "Maximum number of keys tracked for client-side caching (CLIENT TRACKING).",
-		Long:  "Above the limit, random keys are dropped and the clients tracking them receive an invalidation message. 0 means no limit, but the table never exceeds about 256 MiB.",
+		Long:  "Above the limit, random keys are dropped and the clients tracking them receive an invalidation message. 0 means no limit, but the table never exceeds about 1/16 of `memory-limit` (16 to 256 MiB).",
 		kind:  intKind(func(c *Config) *int { return &c.TrackingTableMaxKeys }, 0, math.MaxInt),
 	},
 	{

@@ -88,7 +88,7 @@ func newBase(cfg *Config, later *Node) (*base, error) {
 	}
 	requests := limits.NewRequestMonitor(log, roles.IsMaster)
 	table.SetMonitor(requests)
-	channels := pubsub.NewHub(channelLimits(c))
+	channels := pubsub.NewHub(channelLimits(c, memory))
 	messages := notify.New(channels, func() { later.data.CloseTracking() })
 	state.OnMiss(func(events []store.Event) {
 		if messages.Watching() {

@@ -159,7 +159,7 @@ func (n *Node) tuneServers(c *config.Config) {
 	n.sentinel.Reconfigure(sentinel)
 	n.outage.Reconfigure(sentinel)
 	n.hub.SetLimits(hubLimits(c))
-	n.channels.SetLimits(channelLimits(c))
+	n.channels.SetLimits(channelLimits(c, n.memory))
 	n.roles.Notify() // replica-mode may have changed
 }
 
@@ -210,8 +210,8 @@ func hubLimits(c *config.Config) pubsub.Limits {
 
 // channelLimits returns the data port's pub/sub limits. The number of queued messages is not
 // limited, because clients may publish faster than a subscriber's goroutine can run.
-func channelLimits(c *config.Config) pubsub.Limits {
-	return pubsub.Limits{Bytes: c.ClientOutputBufferLimit.PubSub.Hard, Total: maxChannelBytes}
+func channelLimits(c *config.Config, memory *limits.Memory) pubsub.Limits {
+	return pubsub.Limits{Bytes: c.ClientOutputBufferLimit.PubSub.Hard, Total: min(maxChannelBytes, 2*memory.ReplyBudget())}
 }
 
 const (

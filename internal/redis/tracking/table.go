@@ -18,10 +18,10 @@ import (
 	"sync/atomic"
 )
 
-// Limits restricts the size of the table and the queues. 0 means no limit, but MaxTableBytes always
-// applies.
+// Limits restricts the size of the table and the queues. 0 means no limit.
 type Limits struct {
 	Keys       int   // maximum number of keys in the table
+	TableBytes int64 // maximum size of the table, whose keys may be long and have many readers
 	QueueBytes int64 // maximum size of each connection's queue
 	// TotalBytes limits the combined size of all queues and prefixes. Once it is reached, any
 	// connection that grows beyond Reserve is closed.
@@ -32,10 +32,8 @@ type Limits struct {
 // regardless of Limits.TotalBytes.
 const Reserve = 16 << 10
 
-// MaxTableBytes limits the table's memory use. Limiting the number of keys is not enough, because
-// names may be long and a key may have many readers. The overhead constants are estimates in bytes.
+// The overhead constants are estimates in bytes.
 const (
-	MaxTableBytes     = 256 << 20
 	keyOverhead       = 100
 	itemOverhead      = 24
 	trimBatch         = 1024 // keys evicted per lock acquisition
@@ -273,7 +271,7 @@ func (t *Table) trimLocked(n int, over *overflows) (more bool) {
 
 func (t *Table) overLimitLocked() bool {
 	l := t.mu.limits
-	return l.Keys > 0 && len(t.mu.keys) > l.Keys || t.mu.bytes > MaxTableBytes
+	return l.Keys > 0 && len(t.mu.keys) > l.Keys || l.TableBytes > 0 && t.mu.bytes > l.TableBytes
 }
 
 func (r *readers) add(id int64) bool {

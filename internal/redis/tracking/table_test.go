@@ -317,14 +317,15 @@ func TestExcessKeysAreEvicted(t *testing.T) {
 
 // The table's memory is bounded even with no key limit, long names and many readers.
 func TestTableMemoryIsBounded(t *testing.T) {
-	b := newFixture(t, tracking.Limits{})
+	const limit = 16 << 20
+	b := newFixture(t, tracking.Limits{TableBytes: limit})
 	b.track(1, tracking.Options{})
-	long := strings.Repeat("x", 16<<20)
-	for i := range 2 * tracking.MaxTableBytes / len(long) {
+	long := strings.Repeat("x", 1<<20)
+	for i := range 2 * limit / len(long) {
 		b.read(1, fmt.Sprint(i, long))
 	}
-	if n := b.Stats().Keys; n >= tracking.MaxTableBytes/len(long) || n < tracking.MaxTableBytes/len(long)/2 {
-		t.Errorf("%d names of 16 MiB in the table", n)
+	if n := b.Stats().Keys; n >= limit/len(long) || n < limit/len(long)/2 {
+		t.Errorf("%d names of 1 MiB in the table", n)
 	}
 }
 
