@@ -22,12 +22,15 @@ type applier struct {
 	// onDenied is set only while this node applies requests that it proposed itself.
 	onDenied func(c *command.Call, why acl.Denial, object []byte)
 
-	level  int   // apply level of the current entry
-	work   int64 // work used by the current entry so far
-	budget int64 // value of work at which the current operation, or the requests, must end
-	counts struct{ commands, reads, expired, expiredFields, evicted uint64 }
-	ended  []endedWait  // waiters released by the current unit; reused
-	laps   latency.Laps // measures command latency for entries that this node proposed
+	level  int                // apply level of the current entry
+	work   int64              // work used by the current entry so far
+	budget int64              // value of work at which the current operation, or the requests, must end
+	memory store.MemoryBudget // of the current entry
+	// inlineReplies is the memory of the replies to the entry's inline reads, which share one limit.
+	inlineReplies int64
+	counts        struct{ commands, reads, expired, expiredFields, evicted uint64 }
+	ended         []endedWait  // waiters released by the current unit; reused
+	laps          latency.Laps // measures command latency for entries that this node proposed
 
 	tracker *changeTracker // nil except in a Replay
 
@@ -50,10 +53,15 @@ func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic
 		if a.tracker != nil {
 			a.tracker.amendments = nil
 		}
+		tx.SetMemoryBudget(a.memory)
 		a.cb.reply = a.runUnit(tx, a.cb.unit)
 		a.work += tx.Work()
 	}
-	a.cb.view = func(r *store.Reader) { a.cb.reply = a.cb.read.Read(r, a) }
+	a.cb.view = func(r *store.Reader) {
+		r.KeepReply(a.inlineReplies, false)
+		a.cb.reply = a.cb.read.Read(r, a)
+		a.inlineReplies = r.ReplyMemory()
+	}
 	a.cb.prefetch = func(r *store.Reader) { r.Prefetch(a.cb.keys) }
 	return a
 }
@@ -90,8 +98,10 @@ func (a *applier) Denied(c *command.Call, why acl.Denial, object []byte) {
 // operations has a separate budget of the same size, so they cannot starve the requests.
 const maxEntryWork = 16 << 20
 
-// begin resets the applier for a new entry. level must not exceed Level.
-func (a *applier) begin(level uint64) { a.level, a.work, a.budget = int(level), 0, maxEntryWork }
+// begin resets the applier for a new entry, whose level must not exceed Level.
+func (a *applier) begin(h *entryHeader) {
+	a.level, a.work, a.budget, a.memory, a.inlineReplies = int(h.level), 0, maxEntryWork, h.memory, 0
+}
 
 // exhausted reports whether the entry has used up its work budget. The result is the same on all
 // nodes. The master puts the remaining requests into a later entry.

@@ -64,6 +64,7 @@ type entryHeader struct {
 	timestamp        int64 // cluster time, ms
 	seed             uint64
 	proposal         proposalID
+	memory           store.MemoryBudget
 	users            []string // ACL users of the entry's commands
 	noMemory, noDisk bool     // see ProposerConfig.Short
 }
@@ -114,7 +115,7 @@ func (u *unit) isRequest() bool {
 const maxUserVarint = 2
 
 // maxHeaderSize is the maximum encoded size of an entry header, excluding user names.
-const maxHeaderSize = 1 + 5*binary.MaxVarintLen64 + 16 + 2*maxUserVarint
+const maxHeaderSize = 1 + 7*binary.MaxVarintLen64 + 16 + 2*maxUserVarint
 
 // SizeOf returns the size in bytes of a log entry containing only r, for comparison with
 // max-entry-bytes. It overestimates by at most 100 bytes and costs a few nanoseconds per argument.
@@ -167,6 +168,7 @@ func appendHeader(dst []byte, h entryHeader, units int) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, h.seed)
 	dst = binary.LittleEndian.AppendUint64(dst, h.proposal.process)
 	dst = binary.AppendUvarint(dst, h.proposal.seq)
+	dst = appendInt(appendInt(dst, h.memory.Capacity), h.memory.MaxData)
 	dst = binary.AppendUvarint(dst, uint64(len(h.users)))
 	for _, name := range h.users {
 		dst = codec.AppendBytes(dst, name)
@@ -338,7 +340,8 @@ func (x *entryDecoder) decode(data []byte) (entryHeader, []unit, error) {
 	}
 	h := entryHeader{level: level, timestamp: d.Int64(), seed: d.Fixed64()}
 	h.proposal = proposalID{process: d.Fixed64(), seq: d.Uvarint()}
-	if h.timestamp < 0 {
+	h.memory = store.MemoryBudget{Capacity: d.Int64(), MaxData: d.Int64()}
+	if min(h.timestamp, h.memory.Capacity, h.memory.MaxData) < 0 {
 		d.Fail()
 	}
 	x.readUsers(&d)

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"strconv"
@@ -228,3 +229,6 @@ func OwnEntries(st *store.Store, timestamp int64, s store.Settings) map[byte][]b
 		}
 	}
 }
+
+// MaintainSessions commits a step of background work for the session policies, even if none is due.
+func MaintainSessions(ctx context.Context, p *Proposer) { _ = p.put(ctx, []byte{byte(unitSessions)}) }

@@ -207,7 +207,7 @@ func (f *FSM) Apply(l *raft.Log) any {
 	f.timestamp = max(f.timestamp, head.timestamp)
 	f.applying.Store(l.Index)
 	u := Update{Index: l.Index, Term: l.Term}
-	f.applier.begin(head.level)
+	f.applier.begin(&head)
 	f.cfg.Busy.Begin()
 	f.run(&head, units, p, &u)
 	f.cfg.Busy.End()
@@ -279,12 +279,13 @@ func (f *FSM) deliver(p *proposal, t *part, step func(local *command.Exec) resp.
 		if r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
 			reply, sawExpired := f.applier.readInline(&r.Call, f.timestamp)
 			p.sawExpired = p.sawExpired || sawExpired
+			t.hold(reply)
 			t.batch.Complete(i, command.Replied, reply)
 		} else {
 			before := f.applier.work
 			reply, outcome := step(r.Exec), command.Replied
 			r.Duration = f.applier.laps.End(f.applier.work - before)
-			t.held += reply.Memory()
+			t.hold(reply)
 			if f.applier.exhausted() {
 				p.expensive = kindOf(r)
 			}

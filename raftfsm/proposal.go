@@ -102,6 +102,14 @@ func (t *part) end(o command.Outcome, reply resp.Value) {
 	}
 }
 
+// hold counts a reply toward t.held. A reply that shares a value keeps it allocated when later
+// writes replace it, so the batch's replies must then be sent before it continues in another entry.
+func (t *part) hold(reply resp.Value) {
+	if t.held += reply.Memory(); reply.Shared() {
+		t.held += command.MaxBatchReplyBytes
+	}
+}
+
 // rest returns the remainder of the batch after t.
 func (t *part) rest() part {
 	rest := part{batch: t.batch, from: t.to, to: t.total, total: t.total, held: t.held}

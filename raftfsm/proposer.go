@@ -299,6 +299,7 @@ func (p *Proposer) propose(f *proposal) {
 // ownership of the result.
 func (p *Proposer) encode(f *proposal, keys []store.EvictedKey) []byte {
 	h := entryHeader{level: p.levelOf(f.ops), proposal: f.id, seed: rand.Uint64()} //nolint:gosec // need not be unpredictable
+	h.memory = p.cfg.FSM.cfg.Store.MemoryBudget()
 	if f.establishes() {
 		h.timestamp = p.cfg.FSM.time.establishingTime(p.cfg.FSM.clocks())
 	} else {

@@ -53,8 +53,9 @@ func (a *applier) endWaits(tx *store.Tx, id store.WaitID) {
 // Redis, keys are served in the order in which they changed, and each key's waiters in FIFO order.
 // Elements that waiters push to other keys are served afterward. Each waiter has its own work
 // budget and is released when it runs, so the number of steps is bounded by the number of waiters.
+// Their replies share one memory limit.
 func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all []store.Event) {
-	budget := a.work + serveWork
+	budget, replies := a.work+serveWork, int64(0)
 	for len(events) > 0 {
 		var next []store.Event
 		keys, work := a.store.ReadyKeys(events)
@@ -63,10 +64,12 @@ func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all
 			var last *store.Waiter
 			for more := true; more; more = last != nil {
 				taken := a.store.Update(timestamp, seed, func(tx *store.Tx) {
+					tx.SetMemoryBudget(a.memory)
+					tx.KeepReply(replies, false)
 					if last = tx.NextWaiter(p, last); last != nil {
 						a.serveWaiter(tx, last, p.Key, a.work > budget)
 					}
-					a.work += tx.Work()
+					a.work, replies = a.work+tx.Work(), tx.ReplyMemory()
 				})
 				next = append(next, taken...)
 			}

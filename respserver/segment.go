@@ -100,6 +100,9 @@ const (
 	// writes are blocked while a view is open.
 	maxViewReads = 128
 	maxViewArgs  = 4096
+	// maxViewWork is the work after which a view ends early. Its reads share the limits of one
+	// request, and their replies accumulate until it ends.
+	maxViewWork = 512 << 10
 	// maxRetainedSteps limits the capacity of the step buffer that a connection keeps for reuse.
 	maxRetainedSteps = 128
 	// minPrefetchReads is the minimum number of reads per view at which prefetching pays off.
@@ -160,7 +163,7 @@ func (g *segment) chunkEnd(from int) int {
 }
 
 // run executes the reads in the cursor's range under the store's shared lock. It may be called
-// again for the same steps.
+// again for the same steps, and may shorten the range.
 func (g *segment) run(r *store.Reader) {
 	g.timing.running, g.timing.measured = g.timing.laps.Begin(), 0
 	if r.Unloaded() { // the keyspace was unloaded after the pipeline started
@@ -172,6 +175,10 @@ func (g *segment) run(r *store.Reader) {
 	}
 	for i := g.cursor.from; i < g.cursor.to; i++ {
 		s, before := &g.steps[i], r.Work()
+		if before > maxViewWork {
+			g.cursor.to = i
+			break
+		}
 		if g.cursor.reader = 0; s.isTracked() {
 			g.cursor.reader = g.id
 		}

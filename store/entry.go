@@ -54,8 +54,13 @@ type state struct {
 	sum        uint64 // cached checksum of value
 }
 
-// Key returns the name of the key.
-func (e *Entry) Key() string { return e.keyString() }
+// Key returns the name of the key. A short name is copied, and the copy is charged as work.
+func (e *Entry) Key() string {
+	if e.keyLen != longKey {
+		e.reader.Spend(int64(e.keyLen))
+	}
+	return e.keyString()
+}
 
 // Value returns the value, which is immutable. A value of up to MaxCopied bytes is copied, and the
 // copy is charged as work, so a command that reads many values must check Meter.Left as it goes.

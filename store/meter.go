@@ -2,33 +2,46 @@ package store
 
 import (
 	"cmp"
+	"math"
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // Meter counts the work of a request, which is a command, a script or a transaction, against
 // work-limit. Work depends only on the state and the arguments, so it is the same on every node.
-// Its unit is a nominal nanosecond. Allocating a byte costs about one unit, so a limit on work also
-// limits memory.
+// Its unit is a nominal nanosecond. Allocating a byte costs about one unit, so a Meter also limits
+// the memory of each command; see Reader.BeginCommand.
 type Meter struct {
-	code string // see SpendOnCode
+	work     int64 // total work charged so far
+	limit    int64 // total work at which the request must stop
+	aborted  error // see Abort
+	trial    bool  // the request runs with the reduced limit of Store.TryView
+	inScript bool
+	code     string // see SpendOnCode
 
-	work    int64 // total work charged so far
-	limit   int64 // total work at which the request must stop
-	aborted error // see Abort
-	trial   bool  // the request runs with the reduced limit of Store.TryView
-	scripts struct {
-		replies int64 // size in bytes of the replies of finished scripts
-		running bool
-	}
+	timeOnly     int64 // the part of work that was charged by SpendTime
+	maxAllocated int64 // value of Allocated at which the running command must stop
 }
+
+const noLimit = math.MaxInt64 / 2
+
+func newMeter(limit int64) Meter { return Meter{limit: limit, maxAllocated: noLimit} }
 
 // Spend charges the given amount of work. Call it before doing the work, and stop if Left is
 // negative afterward.
 func (m *Meter) Spend(work int64) { m.work += work }
 
-// Left returns the request's remaining work budget. It is negative if the request must stop.
-func (m *Meter) Left() int64 { return m.limit - m.work }
+// SpendTime is like Spend, but for work that allocates nothing.
+func (m *Meter) SpendTime(work int64) {
+	m.work += work
+	m.timeOnly += work
+}
+
+// Allocated estimates the bytes that the request has allocated so far, including garbage.
+func (m *Meter) Allocated() int64 { return m.work - m.timeOnly }
+
+// Left returns the work that may still be passed to Spend. It is negative if the request must stop.
+func (m *Meter) Left() int64 { return min(m.limit-m.work, m.maxAllocated-m.Allocated()) }
 
 // Work returns the work that the request has done so far. It excludes charges beyond the limit,
 // because that work was never done.
@@ -45,12 +58,15 @@ func (m *Meter) Abort(reason error) {
 }
 
 // Err returns nil if the request may continue. Otherwise the whole request must be rolled back, and
-// Err returns the reason given to Abort, or resp.ErrWork.
+// Err returns the reason given to Abort, resp.ErrWork or resp.ErrRequestMemory.
 func (m *Meter) Err() error {
-	if m.Left() >= 0 {
-		return nil
+	switch {
+	case m.work > m.limit:
+		return cmp.Or[error](m.aborted, resp.ErrWork)
+	case m.Allocated() > m.maxAllocated:
+		return resp.ErrRequestMemory
 	}
-	return cmp.Or[error](m.aborted, resp.ErrWork)
+	return nil
 }
 
 // SpendOnCode charges for loading the named script or library, unless it is the last one that the
@@ -66,16 +82,15 @@ func (m *Meter) SpendOnCode(name string, work int64) {
 // retried with the full one. See Store.TryView.
 func (m *Meter) IsTrial() bool { return m.trial }
 
-// RunScript calls run, which receives the size in bytes of the replies of the request's earlier
-// scripts and returns the size of its own reply.
-func (m *Meter) RunScript(run func(earlierReplies int64) (reply int64)) {
-	m.scripts.running = true
-	defer func() { m.scripts.running = false }()
-	m.scripts.replies += run(m.scripts.replies)
+// RunScript calls run, which runs a script. The interpreter limits its own memory.
+func (m *Meter) RunScript(run func()) {
+	m.inScript, m.maxAllocated = true, noLimit
+	defer func() { m.inScript = false }()
+	run()
 }
 
 // InScript reports whether the running command was called by a script.
-func (m *Meter) InScript() bool { return m.scripts.running }
+func (m *Meter) InScript() bool { return m.inScript }
 
 // Work limits and costs. See Meter.
 const (

@@ -15,6 +15,7 @@ const maxExpiredPerView = 1024
 // key and records the event.
 type Reader struct {
 	Meter
+	memory   requestMemory
 	store    *Store
 	tx       *Tx // the enclosing Tx; nil inside View
 	now      int64

@@ -54,7 +54,7 @@ func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 				return e.position()
 			}
 			seen, last = seen+1, e.position()
-			r.Spend(scanWork)
+			r.SpendTime(scanWork)
 			if e := r.live(e); e != nil {
 				fn(e)
 			}

@@ -1,10 +1,9 @@
 package store
 
-// A script can run much longer than a command, so its work limit does not bound its memory usage.
-// This file tracks the memory that is retained for a script's changes until the script finishes:
-// new values, undo records, journal records and events. Old values are not counted, because they
-// were already in memory, and neither is the log of in-place changes, which has a fixed maximum
-// size of about 1 MiB. Like the work charged, the total is the same on every node.
+// This file tracks the memory that is retained for the changes of a script or transaction until it
+// finishes: new values, undo records, journal records and events. Old values are not counted,
+// because they were already in memory, and neither is the log of in-place changes, which has a fixed
+// maximum size of about 1 MiB. Like the work charged, the total is the same on every node.
 
 // Nominal sizes in bytes. They allow for the spare capacity of the slices that hold the records.
 const (
@@ -35,8 +34,9 @@ type heldMemory struct {
 	bytes  int64 // total size of the values, keys and messages held
 	values map[entry]heldValue
 	// changes is the number of changes that SpendChanges has charged to the nested command.
-	changes int64
-	started int64 // the request's work when the nested command began
+	changes  int64
+	credited int64 // memory of the values that the nested command has replaced
+	started  int64 // the request's work when the nested command began
 }
 
 // heldValue divides the size of an entry's current value into an owned and a shared part.
@@ -100,7 +100,7 @@ func (tx *Tx) holdChanged(e entry, v Value) {
 
 func (h *heldMemory) set(e entry, v heldValue) {
 	old, known := h.values[e]
-	h.bytes += v.owned - old.owned
+	h.bytes, h.credited = h.bytes+v.owned-old.owned, h.credited+old.owned
 	if !known && v.owned+v.shared < trackedBytes {
 		return
 	}

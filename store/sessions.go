@@ -245,8 +245,16 @@ func (tx *Tx) MaintainSessions() {
 		}
 	}
 	for i, until := 0, tx.work+maintenanceWork; i < len(tables); i++ {
-		x.scan(&tables[i], until)
+		if mayScan(&tables[i], tx.Used() >= tx.memory.maxData) {
+			x.scan(&tables[i], until)
+		}
 	}
+}
+
+// mayScan reports whether t has keys to visit. Indexing adds sessions, so it pauses if the dataset
+// must not grow.
+func mayScan(t *session.Table, full bool) bool {
+	return t.State != session.Ready && (t.State != session.Indexing || !full)
 }
 
 // SessionMaintenanceDue reports whether Tx.MaintainSessions should run at the given time (ms). It
@@ -254,8 +262,9 @@ func (tx *Tx) MaintainSessions() {
 func (s *Store) SessionMaintenanceDue(now int64) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+	full := s.Used() >= s.MemoryBudget().forRequest(0).maxData
 	for i := range s.sessions {
-		if t := &s.sessions[i]; t.State != session.Ready || t.HasExpiredTombstone(now-tombstoneSlack) {
+		if t := &s.sessions[i]; mayScan(t, full) || t.HasExpiredTombstone(now-tombstoneSlack) {
 			return true
 		}
 	}

@@ -69,6 +69,7 @@ type memoryState struct {
 	limit        atomic.Int64 // mirrors Settings.MaxMemory
 	ceiling      atomic.Int64
 	aboveCeiling atomic.Bool
+	budget       atomic.Pointer[MemoryBudget]
 	lfu          lfuParams
 	compacting   int // database that Compact visits next; guarded by Store.mu
 }
@@ -98,6 +99,7 @@ func New(databases int) *Store {
 	s.dbs, s.total = newDatabases(databases)
 	s.SetLFUParams(DefaultLFULogFactor, DefaultLFUDecayTime)
 	s.memory.ceiling.Store(math.MaxInt64)
+	s.SetMemoryBudget(MemoryBudget{})
 	s.seeds = newSeeds(s.sys.HashSeed)
 	s.tx.store = s
 	s.tx.tx, s.tx.sessions.tx = &s.tx, &s.tx
@@ -135,9 +137,10 @@ func (s *Store) TryView(now int64, db int, fn func(r *Reader)) (expired []Expire
 func (s *Store) view(now int64, db int, trial bool, fn func(r *Reader)) (expired []ExpiredKey, ok bool) {
 	r := s.views.readers.Get().(*Reader)
 	s.mu.RLock()
-	r.Meter, r.now, r.db, r.noTouch = Meter{limit: s.sys.Settings.WorkLimit(), trial: trial}, now, db, false
+	r.Meter, r.now, r.db, r.noTouch = newMeter(s.sys.Settings.WorkLimit()), now, db, false
+	r.memory = s.MemoryBudget().forRequest(s.Used())
 	if trial {
-		r.limit = min(r.limit, trialWork)
+		r.limit, r.trial = min(r.limit, trialWork), true
 	}
 	defer func() {
 		r.dropHandles()

@@ -26,7 +26,8 @@ type Tx struct {
 }
 
 func (tx *Tx) open(now int64, seed uint64) {
-	tx.Meter, tx.now, tx.rng, tx.noTouch = Meter{limit: tx.store.sys.Settings.WorkLimit()}, now, seed, false
+	tx.Meter, tx.now, tx.rng, tx.noTouch = newMeter(tx.store.sys.Settings.WorkLimit()), now, seed, false
+	tx.SetMemoryBudget(MemoryBudget{})
 	clear(tx.events) // release the key strings
 	tx.events = tx.events[:0]
 	tx.journaling = len(tx.store.journals) > 0
@@ -67,7 +68,7 @@ func (tx *Tx) Begin(db int) {
 func (tx *Tx) BeginNested(db int) {
 	tx.sessions.settle()
 	tx.op, tx.db = 0, db
-	tx.held.active, tx.held.changes, tx.held.started = true, 0, tx.work
+	tx.held.active, tx.held.changes, tx.held.credited, tx.held.started = true, 0, 0, tx.work
 	tx.version()
 }
 

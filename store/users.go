@@ -130,7 +130,7 @@ func (r *Reader) CanSeeKey(key string) bool {
 		return true
 	}
 	sees, steps := r.lastUser.user.CanSeeKey(key)
-	r.Spend(steps)
+	r.SpendTime(steps)
 	return sees
 }
 

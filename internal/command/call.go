@@ -102,13 +102,14 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 
 // run executes the command's handler. For a read, tx is nil; for a write, r is tx.Reader.
 //
-// run charges every command for its arguments and for the data that it adds, and the store charges
-// for keys and values. A handler only has to charge for other work that grows with its input. The
-// cost audit (audit_test.go) detects missing charges.
+// run charges every command for its arguments, its reply and the data that it adds, and the store
+// charges for keys and values. A handler only has to charge for other work that grows with its
+// input. The cost audit (audit_test.go) detects missing charges.
 func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
-	before, used := r.Work(), r.Used()
-	if r.Spend(c.Spec.Work(c.Args)); r.Left() < 0 {
-		return resp.Err(resp.ErrWork)
+	before, used := r.Allocated(), r.Used()
+	r.Spend(c.Spec.Work(c.Args)) // before BeginCommand, because the arguments are already in memory
+	if r.BeginCommand(); r.Left() < 0 {
+		return resp.Err(r.Err())
 	}
 	var reply resp.Value
 	switch do := &c.Spec.Do; {
@@ -119,36 +120,50 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 		if reply = do.Script(newScriptContext(c, r, tx, o), c.Args); tx != nil && do.Logged() {
 			o.Applied(c, nil)
 		}
+		r.EndCommand()
+		r.KeepReply(reply.Memory(), false)
 		return reply
-	case c.LowMemory && c.Spec.Grows != nil && c.Spec.Grows(r, c.Args):
-		r.Abort(outOfMemory(r))
 	case do.Apply != nil:
-		first := len(tx.Events())
-		if reply = do.Apply(tx, c.Args); tx.HasUnfinishedEdit() {
-			panic("command: a collection was edited but not stored") //nolint:forbidigo // a bug; the caller undoes the edit
-		}
-		tx.EnforcePolicies()
-		events := tx.Events()
-		o.Applied(c, events[min(first, len(events)):])
+		reply = c.apply(tx, o)
 		// Charge for all added data. A copied value may share memory with the original for now, but
 		// it will have its own after a restart.
-		r.Spend(max(r.Used()-used-(r.Work()-before), 0))
+		r.Spend(max(r.Used()-used-(r.Allocated()-before), 0))
 	case do.Read != nil:
 		if err := c.checkReadable(r.Primacy()); err != nil {
-			return resp.Err(err)
+			reply = resp.Err(err)
+		} else {
+			reply = do.Read(r, c.Args)
 		}
-		reply = do.Read(r, c.Args)
 	default:
 		reply = do.InScript(r, c.Args)
 	}
-	if reply.IsError() && c.hitLimit(reply) {
+	if r.EndCommand(); reply.IsError() && c.hitLimit(reply) {
 		r.Abort(resp.Error(reply.Bytes()))
 	}
 	if err := r.Err(); err != nil {
 		return resp.Err(err)
 	}
 	// Any reply memory beyond the charged work is shared with the store.
-	return reply.AtMost(r.Work() - before)
+	if reply = reply.AtMost(r.Allocated() - before); !r.InScript() {
+		r.KeepReply(reply.Memory(), reply.Shared())
+	}
+	return reply
+}
+
+// apply runs the handler of a write, followed by the rules that apply to every write.
+func (c *Call) apply(tx *store.Tx, o Observer) resp.Value {
+	first := len(tx.Events())
+	reply := c.Spec.Do.Apply(tx, c.Args)
+	if tx.HasUnfinishedEdit() {
+		panic("command: a collection was edited but not stored") //nolint:forbidigo // a bug; the caller undoes the edit
+	}
+	tx.EnforcePolicies()
+	events := tx.Events()
+	o.Applied(c, events[min(first, len(events)):])
+	if c.User != "" { // an import pauses instead
+		tx.CheckGrowth()
+	}
+	return reply
 }
 
 // hitLimit reports whether a handler's error reply is one that Redis may not have returned. Such an

@@ -114,14 +114,17 @@ func (sc *ScriptContext) isCurrentImport(version []byte) bool {
 	return sc.r.Primacy().Replicating() && string(version) == strconv.FormatUint(sc.r.Import().Version, 10)
 }
 
-// effectsWork is the work that the effects of one operation may do beyond work-limit. It ensures
-// that the steps of a full sync fit, however low the limit is.
+// effectsWork is the work that the effects of one operation may do beyond work-limit, and the
+// bytes that they may keep beyond the request's share. It ensures that the steps of a full sync fit,
+// however low those limits are.
 const effectsWork = 200 * store.WorkPerMilli
 
 // applyEffects applies encoded effects. If one fails, all are undone. Effects that exceed the limit
 // have already been executed by the source, so the importer must transfer them in some other way.
 func (sc *ScriptContext) applyEffects(args [][]byte) error {
 	sc.r.Extend(effectsWork)
+	sc.r.ExtendMemory(effectsWork)
+	sc.r.EndCommand() // each effect is a command of its own
 	for len(args) > 0 {
 		e, rest, err := decodeEffect(args)
 		if err == nil {

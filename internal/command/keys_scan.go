@@ -52,11 +52,13 @@ func alwaysHeavy(h Handler) Handler {
 	return h
 }
 
-const nameWork = 50
+const (
+	nameWork    = 50
+	stringBytes = 16 // size of a string header
+)
 
 // nameList returns an array reply of key names.
 func nameList(names []string) resp.Value {
-	const stringBytes = 16
 	size := stringBytes * int64(cap(names))
 	for _, name := range names {
 		size += int64(len(name))
@@ -70,7 +72,7 @@ func keys(r *store.Reader, pattern []byte) resp.Value {
 	for cursor := uint64(0); ; {
 		cursor = r.Scan(cursor, keysPerStep, func(e *store.Entry) {
 			if key := e.Key(); m.matches(key) && r.CanSeeKey(key) {
-				r.Spend(nameWork + int64(len(key)))
+				r.Spend(nameWork)
 				list = append(list, key)
 			}
 		})
@@ -82,13 +84,16 @@ func keys(r *store.Reader, pattern []byte) resp.Value {
 
 func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 	var list []string
-	m := newFrozenMatcher(f, pattern)
+	m, memory := newFrozenMatcher(f, pattern), f.MemoryLimit()
 	err := f.EachKey(db, func(key string) error {
 		if m.matches(key) && f.CanSeeKey(key) {
-			list = append(list, key)
+			list, memory = append(list, key), memory-stringBytes-int64(len(key))
 		}
-		if m.exhausted() {
+		switch {
+		case m.exhausted():
 			return resp.ErrWork
+		case memory < 0:
+			return resp.ErrRequestMemory
 		}
 		return nil
 	})
@@ -132,7 +137,7 @@ func (m *matcher) matchesWith(match func(work *glob.Work, pattern []byte, name s
 	before := m.left
 	matched := match(&m.left, m.pattern, name)
 	if m.reader != nil {
-		m.reader.Spend(matchStepWork * int64(before-m.left))
+		m.reader.SpendTime(matchStepWork * int64(before-m.left))
 	}
 	return matched
 }
@@ -235,7 +240,7 @@ func scan(r *store.Reader, op scanOp) resp.Value {
 			return
 		}
 		if key := e.Key(); (op.pattern == nil || p.matches(key)) && r.CanSeeKey(key) {
-			r.Spend(valueWork + int64(len(key)))
+			r.Spend(valueWork)
 			p.list = append(p.list, resp.BulkString(key))
 		}
 	})

@@ -143,6 +143,20 @@ func TestKeysOnFrozenViewMatchesStore(t *testing.T) {
 	}
 }
 
+// P7: KEYS does not copy more names than the free memory holds.
+func TestKeysOnFrozenViewIsLimitedByMemory(t *testing.T) {
+	m := newMemory(t, 2)
+	ask(t, m, append([]string{"MSET"}, numbered(5000, strings.Repeat("k", 1000)+"%d", "v")...)...)
+	m.store.SetMemoryBudget(store.MemoryBudget{Capacity: m.store.Used()})
+	for pattern, want := range map[string]string{"*": string(resp.ErrRequestMemory), "*1": ""} {
+		frozen := m.store.Freeze()
+		if got := m.table.ByName("keys").Do.Frozen(frozen, 0, byteArgs([]string{"KEYS", pattern})); string(got.Bytes()) != want {
+			t.Errorf("KEYS %s: got %q, want %q", pattern, got.Bytes(), want)
+		}
+		frozen.Release()
+	}
+}
+
 func names(v resp.Value) []string {
 	var out []string
 	for _, e := range v.Elems() {

@@ -210,19 +210,20 @@ func (sc *ScriptContext) MemoryLeft() int64 {
 	return sc.memory - sc.tx.HeldBytes()
 }
 
-// runLimited runs a script and aborts the request if the script exceeds work-limit or
-// script-memory-limit. All scripts in a transaction share these limits.
+// runLimited runs a script and aborts the request if the script exceeds work-limit,
+// script-memory-limit or the request's memory limit. All commands in a transaction share these.
 func (sc *ScriptContext) runLimited(run func() (resp.Value, error)) (reply resp.Value) {
-	sc.r.RunScript(func(earlierReplies int64) int64 {
-		sc.memory = sc.r.System().Settings.ScriptMemory() - earlierReplies
-		var err error
-		switch reply, err = run(); {
-		case errors.Is(err, script.ErrMemory):
-			sc.r.Abort(resp.ErrScriptMemory)
-		case err != nil:
-			sc.r.Abort(resp.ErrWork)
-		}
-		return reply.Memory()
-	})
+	limit, exceeded := sc.r.System().Settings.ScriptMemory(), resp.ErrScriptMemory
+	if sc.r.MemoryLimit() < limit {
+		limit, exceeded = sc.r.MemoryLimit(), resp.ErrRequestMemory
+	}
+	sc.memory = limit - sc.r.ReplyMemory()
+	var err error
+	switch sc.r.RunScript(func() { reply, err = run() }); {
+	case errors.Is(err, script.ErrMemory):
+		sc.r.Abort(exceeded)
+	case err != nil:
+		sc.r.Abort(resp.ErrWork)
+	}
 	return reply
 }

@@ -146,10 +146,6 @@ type Spec struct {
 	// even though their keys are in one slot.
 	ClusterCheck func(args [][]byte) error
 
-	// Grows, if not nil, reports whether a call of a write without FlagDenyOOM must nevertheless be
-	// rejected when memory is low. In a script, the arguments may be invalid.
-	Grows func(r *store.Reader, args [][]byte) bool
-
 	// Secret, if not nil, reports whether argument i may be a password and must be redacted.
 	Secret func(args [][]byte, i int) bool
 

@@ -179,21 +179,6 @@ func deleteConsumer(s *streamEdit, op *groupOp) resp.Value {
 	return resp.Int(int64(pending))
 }
 
-// lowMemoryRecords limits a group's pending entries and, separately, its consumers when memory is
-// low. Redis has no limit, so that consumers can drain a stream. This limit still lets them do so,
-// even if a new consumer must first claim the entries, but keeps them from exhausting the memory of
-// every node.
-const lowMemoryRecords = 10_000
-
-// growsFullGroup reports whether a call would add pending entries or a consumer to a group that
-// already has lowMemoryRecords of them.
-func growsFullGroup(r *store.Reader, key, group, consumer []byte, addsPending bool) bool {
-	_, s, _ := borrowStream(r, key) // the command reports any error
-	r.Spend(5 * searchWork)
-	_, known := s.Consumer(group, consumer)
-	return addsPending && s.PendingCount(group) >= lowMemoryRecords || !known && s.ConsumerCount(group) >= lowMemoryRecords
-}
-
 // neverActive is the active time of a consumer that has never received an entry.
 const neverActive = -1
 

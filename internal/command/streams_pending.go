@@ -30,13 +30,13 @@ func pendingSpecs() []*Spec {
 			Name: "xclaim", Arity: -6, Flags: FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Tips: nondeterministic(), Since: "5.0.0",
 			Complexity: "O(log N) for each ID", Summary: "Transfers the given pending entries to a consumer if they have been idle long enough.",
 			Syntax: "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
-			Do:     Writes(parseXClaim, xclaim), Grows: claimGrows(parseXClaim),
+			Do:     Writes(parseXClaim, xclaim),
 		},
 		{
 			Name: "xautoclaim", Arity: -6, Flags: FlagFast, Keys: oneKey(KeyRW | KeyDelete), Tips: nondeterministic(), Since: "6.2.0", LexBounds: true,
 			Complexity: "O(log N) for each pending entry examined", Summary: "Scans the pending entries of a consumer group and transfers the idle ones to a consumer.",
 			Syntax: "key group consumer min-idle-time start [COUNT count] [JUSTID]",
-			Do:     Writes(parseXAutoClaim, xautoclaim), Grows: claimGrows(parseXAutoClaim),
+			Do:     Writes(parseXAutoClaim, xautoclaim),
 		},
 	}
 }
@@ -216,13 +216,6 @@ type claimOp struct {
 	// The options of XAUTOCLAIM.
 	start collection.StreamID
 	count int64
-}
-
-func claimGrows(parse func(args [][]byte) (claimOp, error)) func(r *store.Reader, args [][]byte) bool {
-	return func(r *store.Reader, args [][]byte) bool {
-		op, err := parse(args)
-		return err == nil && growsFullGroup(r, op.key, op.group, op.consumer, op.force)
-	}
 }
 
 // parseClaim parses the arguments that XCLAIM and XAUTOCLAIM have in common.

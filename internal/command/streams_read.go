@@ -37,7 +37,7 @@ func streamReadSpecs() []*Spec {
 			Since: "5.0.0", Complexity: "O(log N) for each entry returned",
 			Summary: "Delivers new or pending entries to a consumer in a group, optionally blocking until a new entry is available.",
 			Syntax:  "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
-			Do:      inGroup, Grows: readGrows,
+			Do:      inGroup,
 		},
 	}
 }
@@ -208,19 +208,6 @@ func waitForGroup(args [][]byte) Wait {
 			return slices.Concat(options, [][]byte{[]byte("COUNT"), []byte("1"), []byte("STREAMS"), key, []byte(">")})
 		},
 	}
-}
-
-func readGrows(r *store.Reader, args [][]byte) bool {
-	op, err := parseXReadGroup(args)
-	if err != nil {
-		return false
-	}
-	for i, key := range op.keys {
-		if growsFullGroup(r, key, op.group, op.consumer, !op.noAck && string(op.ids[i]) == ">") {
-			return true
-		}
-	}
-	return false
 }
 
 func xreadgroup(tx *store.Tx, op xreadOp) resp.Value {

@@ -37,7 +37,7 @@ func referenceSpecs() []*Spec {
 			Name: "xnack", Arity: -7, Flags: FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "8.8.0", Newer: true, Complexity: "O(log N) for each ID",
 			Summary: "Releases pending entries from their consumers, so that any consumer can claim them at once.",
 			Syntax:  "key group <SILENT | FAIL | FATAL> " + idListSyntax + " [RETRYCOUNT count] [FORCE]",
-			Do:      Writes(parseXNack, xnack), Grows: nackGrows,
+			Do:      Writes(parseXNack, xnack),
 		},
 	}
 }
@@ -313,12 +313,6 @@ func parseXNack(args [][]byte) (op xnackOp, err error) {
 		err = checkStreamNames(op.group)
 	}
 	return op, err
-}
-
-// nackGrows reports whether a call of XNACK may add pending entries.
-func nackGrows(_ *store.Reader, args [][]byte) bool {
-	op, err := parseXNack(args)
-	return err == nil && op.force
 }
 
 func xnack(tx *store.Tx, op xnackOp) resp.Value {

@@ -52,7 +52,7 @@ func (s *session) apply(ctx context.Context, steps []psyncclient.Step) error {
 }
 
 func exceedsLimit(err error) bool {
-	return errors.Is(err, resp.ErrWork) || errors.Is(err, resp.ErrEntryTooBig)
+	return errors.Is(err, resp.ErrWork) || errors.Is(err, resp.ErrRequestMemory) || errors.Is(err, resp.ErrEntryTooBig)
 }
 
 // requireFullSync gives up the stream position and returns an error that explains why.
@@ -205,7 +205,7 @@ func (r *Replicator) execute(scratch *store.Store, effects []command.Effect) err
 			work -= tx.Work()
 		})
 		switch {
-		case reply.IsError() && resp.Error(reply.Bytes()) != resp.ErrWork:
+		case reply.IsError() && !exceedsLimit(resp.Error(reply.Bytes())):
 			return haltError{resp.Error(reply.Bytes())}
 		case reply.IsError(), work < 0, scratch.Used() > limit: // a short command can create a large value
 			return errTooExpensive

@@ -263,7 +263,7 @@ func (c *copier) loadLibraries() error {
 		return nil
 	}
 	c.beginStep(effects...)
-	if err := c.flush(); !errors.Is(err, resp.ErrWork) {
+	if err := c.flush(); !errors.Is(err, resp.ErrWork) && !errors.Is(err, resp.ErrRequestMemory) {
 		return err
 	}
 	for _, e := range effects {

@@ -10,9 +10,11 @@ import (
 	"runtime"
 	"runtime/debug"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/memlimit"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
@@ -38,11 +40,13 @@ type Memory struct {
 
 	// The remaining fields are owned by the Run goroutine.
 	meter    *memlimit.Meter
-	cycle    uint64 // most recent GC cycle observed
-	dataAtGC int64  // lower bound on the dataset's share of the heap at that cycle
-	lastData int64  // the dataset's share of the heap at the previous measurement
-	peak     int64  // largest dataset size since the heap was last released
-	low      bool   // whether the low-memory error has been logged
+	cycle    uint64        // most recent GC cycle observed
+	dataAtGC int64         // lower bound on the dataset's share of the heap at that cycle
+	lastData int64         // the dataset's share of the heap at the previous measurement
+	peak     int64         // largest dataset size since the heap was last released
+	nextGC   time.Duration // earliest clock.Mono time at which another GC may be forced
+	peerData int64         // size of the dataset when the other nodes last had enough memory
+	low      bool          // whether the low-memory error has been logged
 }
 
 // NewMemory returns a Memory after taking an initial measurement. If ownsProcess is set, the Memory
@@ -72,9 +76,16 @@ const (
 	// fullPercent is the percentage of the limit above which the node is low on memory. The rest is
 	// headroom for garbage and for allocations that are not measured until the next GC cycle.
 	fullPercent = 75
-	// overcountPercent is how much memory, as a percentage of the limit, may be counted twice
-	// before a GC is forced.
+	// reservePercent is how much further the dataset may grow, as a percentage of the limit, through
+	// the commands that are allowed when memory is low. It lets consumers drain a stream.
+	reservePercent = 5
+	// overcountPercent is how much of the heap, as a percentage of the limit, may be unaccounted
+	// for by the dataset before a node that seems low on memory forces a GC to make sure.
 	overcountPercent = 5
+	// gcPauseFactor limits forced GCs to about a tenth of the time.
+	gcPauseFactor = 10
+	// budgetSteps is the number of steps into which a store.MemoryBudget divides the limit.
+	budgetSteps = 128
 	// recoveredPercent is the usage, as a percentage of the limit, below which the node logs that
 	// memory has recovered.
 	recoveredPercent = 70
@@ -137,16 +148,20 @@ func (m *Memory) measure() {
 	}
 	if limit == 0 {
 		m.state.SetCeiling(math.MaxInt64)
+		m.state.SetMemoryBudget(store.MemoryBudget{})
 		return
 	}
 	slots := m.state.Stats(0).Slabs
 	slack := min(slots.Resident-slots.Allocated, limit/100*slackPercent)
 	full := limit/100*fullPercent + slack
-	if inUse > full && m.lastData-m.dataAtGC > limit/100*overcountPercent {
-		runtime.GC() // data may be counted twice, for example after a snapshot restore
+	// The last GC may have run during a large request, or data may be counted twice.
+	if now := clock.Mono(); inUse > full && inUse-slabs-m.lastData > limit/100*overcountPercent && now >= m.nextGC {
+		runtime.GC()
+		m.nextGC = now + gcPauseFactor*(clock.Mono()-now)
 		inUse, _, data = m.inUse()
 	}
 	m.state.SetCeiling(data + full - inUse)
+	m.setBudget(limit, full, data, inUse-data)
 	switch attrs := []any{"in_use", inUse, "limit", limit}; {
 	case !m.low && inUse > full:
 		m.low = true
@@ -155,6 +170,20 @@ func (m *Memory) measure() {
 		m.low = false
 		m.log.Info("memory usage is back to normal", attrs...)
 	}
+}
+
+// setBudget tells the store how much memory is left for requests. overhead is the memory in use
+// apart from the dataset. It is rounded up, so that the budget does not vary with every allocation.
+func (m *Memory) setBudget(limit, full, data, overhead int64) {
+	step, reserve := max(limit/budgetSteps, 1), limit/100*reservePercent
+	overhead = (overhead/step + 1) * step
+	maxData := full + reserve - overhead
+	if m.peerData == 0 || !m.peersLow() {
+		m.peerData = data
+	} else {
+		maxData = min(maxData, m.peerData+reserve)
+	}
+	m.state.SetMemoryBudget(store.MemoryBudget{Capacity: max(limit-overhead, 1), MaxData: max(maxData, 0)})
 }
 
 // inUse returns the total memory that the process needs, the part of it that is in slabs, and the

@@ -18,7 +18,7 @@ func TestRestoredDataIsCountedOnce(t *testing.T) {
 	c := config.Default()
 	c.MemoryLimit = limit
 	state := store.New(1)
-	m := NewMemory(slog.New(slog.DiscardHandler), config.NewSettings(c), state, false, nil)
+	m := NewMemory(slog.New(slog.DiscardHandler), config.NewSettings(c), state, false, func() bool { return false })
 	state.Update(1, 1, func(tx *store.Tx) {
 		tx.Begin(0)
 		for i := range 64 {
@@ -39,7 +39,7 @@ func TestSlabsCountUntilReclaimed(t *testing.T) {
 	c.MemoryLimit = limit
 	state := store.New(1)
 	defer state.Close()
-	m := NewMemory(slog.New(slog.DiscardHandler), config.NewSettings(c), state, false, nil)
+	m := NewMemory(slog.New(slog.DiscardHandler), config.NewSettings(c), state, false, func() bool { return false })
 	value := make([]byte, 4000)
 	expect := func(when string, low bool, change func(tx *store.Tx, i int)) {
 		t.Helper()
@@ -69,7 +69,7 @@ func TestSmallDeletionMakesRoom(t *testing.T) {
 	c.MemoryLimit = 256 << 20
 	state := store.New(1)
 	defer state.Close()
-	m := NewMemory(slog.New(slog.DiscardHandler), config.NewSettings(c), state, false, nil)
+	m := NewMemory(slog.New(slog.DiscardHandler), config.NewSettings(c), state, false, func() bool { return false })
 	low := func() bool {
 		runtime.GC()
 		m.measure()

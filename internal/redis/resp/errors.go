@@ -308,6 +308,9 @@ const (
 	// ErrMemoryLimit is returned for a command that adds data when this node or too many of its
 	// peers are close to the process memory limit. It uses the same code as ErrOOM.
 	ErrMemoryLimit = Error("OOM command not allowed when used memory > 'memory-limit'.")
+	// ErrRequestMemory is returned for a command, script or transaction that may need more memory
+	// than is free.
+	ErrRequestMemory = Error("OOM request needs more memory than 'memory-limit' leaves free, and had no effect")
 	// ErrPattern is returned when matching a pattern would block other clients for too long.
 	ErrPattern = Error("ERR pattern is too expensive to match against names of this length")
 	// ErrWork is returned for a command, script or transaction that would block other clients for

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"unsafe"
 
 	"github.com/tidwall/redcon"
 )
@@ -44,6 +45,7 @@ const (
 type Value struct {
 	kind    Kind
 	counted bool // see Counted
+	shared  bool // see Shared
 	// num holds the value of KindInt, KindBool (0 or 1) and KindDouble (as IEEE 754 bits). For
 	// other kinds it holds Memory() - len(str).
 	num   int64
@@ -60,11 +62,11 @@ type elements struct {
 }
 
 func aggregate(kind Kind, list []Value) Value {
-	memory := valueBytes * int64(len(list))
+	memory, shared := valueBytes*int64(len(list)), false
 	for i := range list {
-		memory += list[i].Memory()
+		memory, shared = memory+list[i].Memory(), shared || list[i].shared
 	}
-	return Value{kind: kind, num: min(memory, unknownMemory), elems: &elements{list: list, n: len(list)}}
+	return Value{kind: kind, shared: shared, num: min(memory, unknownMemory), elems: &elements{list: list, n: len(list)}}
 }
 
 const (
@@ -116,10 +118,13 @@ func (v Value) lazySize(overhead, limit int64) int64 {
 // that know how much memory they allocated to build the reply.
 func (v Value) AtMost(n int64) Value {
 	if v.Memory() > n {
-		v.num = max(n, 0) - int64(len(v.str))
+		v.num, v.shared = max(n, 0)-int64(len(v.str)), true
 	}
 	return v
 }
+
+// Shared reports whether the reply may keep alive bytes that AtMost has excluded from Memory.
+func (v Value) Shared() bool { return v.shared }
 
 // Lazy returns an array, map, set or pairs reply whose elements are generated each time it is
 // encoded. A long reply therefore uses no memory until it is sent, and needs no lock if seq reads
@@ -164,8 +169,14 @@ func Bulk(b []byte) Value {
 	return Value{kind: KindBulk, str: b}
 }
 
-// BulkString returns s as a bulk string.
-func BulkString(s string) Value { return Value{kind: KindBulk, str: []byte(s)} }
+// BulkString returns s as a bulk string. It does not copy s, so a name of any length can be returned
+// for free.
+func BulkString(s string) Value {
+	if s == "" {
+		return Value{kind: KindBulk, str: []byte{}}
+	}
+	return Value{kind: KindBulk, str: unsafe.Slice(unsafe.StringData(s), len(s))} //nolint:gosec // a Value is immutable
+}
 
 // BulkInt returns n as a bulk string, which is how Sentinel and CONFIG GET send numbers.
 func BulkInt(n int64) Value { return Value{kind: KindBulk, str: strconv.AppendInt(nil, n, 10)} }

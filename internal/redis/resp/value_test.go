@@ -79,7 +79,7 @@ func TestErrorsRedactArguments(t *testing.T) {
 	for _, arg := range args[1:3] {
 		for _, err := range []error{
 			resp.UnsupportedOption(arg), resp.UnknownSubcommand("object", arg), resp.SubcommandArity("object", arg), resp.UnknownReplconf(arg),
-			resp.UnknownClaimOption(arg), resp.NoGroup(arg, arg), resp.NoGroupToRead(arg, arg),
+			resp.UnknownStreamOption("XCLAIM", arg), resp.NoGroup(arg, arg), resp.NoGroupToRead(arg, arg),
 		} {
 			if strings.Contains(err.Error(), token) {
 				t.Errorf("got %s", err)
