@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/script"
@@ -20,12 +21,19 @@ import (
 // The cost audit runs every command that uses the store with huge arguments, values and
 // collections. It then compares the command's resource usage with the work charged. With -short it
 // checks only allocated bytes; otherwise it also checks CPU time. Lua builtins are audited in
-// package script. Connection and server commands are audited in package node.
+// package script. Connection and server commands are audited in package node, and the entries that
+// a node proposes itself in package raftfsm.
+//
+// A command's cost can depend on names that it does not mention, so some fixtures consist of
+// nothing but the longest names of each kind: keys, fields, members, groups, consumers, functions.
 
 const (
 	auditMany     = 500  // number of copies of a repeatable argument; Lua's unpack allows 8,000
 	auditElements = 5000 // number of elements in a huge collection
-	auditRepeats  = 2    // executions within one transaction or script
+	// A call is repeated within a transaction or script until it has been charged auditWork, so that
+	// a small omission adds up to more than the audit's tolerance.
+	auditWork              = 50_000
+	minRepeats, maxRepeats = 2, 200
 
 	auditLibrary = "#!lua name=audit\nredis.register_function{function_name='f', callback=function(k, a) return a end, flags={'no-writes'}}"
 	auditScript  = "return ARGV"
@@ -56,6 +64,8 @@ type audit struct {
 	testkit.Auditor
 	generator extreme.Generator
 	fixtures  map[string]store.Value // initial value of each key
+	failures  int                    // of the current command
+	db        int                    // database in which commands run
 	system    store.System
 }
 
@@ -145,6 +155,7 @@ func (a *audit) load(t *testing.T) {
 		fill(":copied", append(numbered(1, add[1:len(add)-1]...), copied))
 		fill(":huge", slices.Concat(hugeElement(""), numbered(100, add[1:]...)[len(add)-1:], hugeElement("x"), hugeElement("y")))
 	}
+	a.do(t, "HSET", "hash:name", huge, "1")
 	a.do(t, "HSET", "hash:huge", huge, "1", "1", "1."+strings.Repeat("1", auditHuge()))
 	// The largest hash that is searched linearly. Any new field makes it sort its fields.
 	full := strings.Repeat("1", 60) + "%d"
@@ -157,6 +168,7 @@ func (a *audit) load(t *testing.T) {
 	a.do(t, "SCRIPT", "LOAD", auditScript)
 	a.do(t, "FUNCTION", "LOAD", auditLibrary)
 	a.do(t, "FUNCTION", "LOAD", "#!lua name=huge\nredis.register_function('g', function() end) --"+huge)
+	a.do(t, "FUNCTION", "LOAD", "#!lua name="+huge+"\nredis.register_function{function_name='"+huge+"', description='"+huge+"', callback=function() end}")
 	a.fixtures = map[string]store.Value{}
 	a.store.View(a.now, 0, func(r *store.Reader) {
 		r.Scan(0, 1000, func(e *store.Entry) { a.fixtures[e.Key()] = e.Value() })
@@ -190,7 +202,7 @@ func (a *audit) loadStreams(t *testing.T) {
 			a.do(t, "XREADGROUP", "GROUP", name, name, "COUNT", strconv.Itoa(fixture.entries/2), "STREAMS", key, ">")
 		}
 	}
-	for _, name := range numbered(1000, "other%d") {
+	for _, name := range slices.Concat(numbered(900, "other%d"), numbered(100, longName[3:]+"%d")) {
 		a.do(t, "XGROUP", "CREATE", "stream:groups", name, "0")
 		a.do(t, "XGROUP", "CREATECONSUMER", "stream:groups", "0", name)
 	}
@@ -213,6 +225,10 @@ func streamArguments(spec *command.Spec) map[string][]string {
 	return values
 }
 
+// longKeys maps each database that holds a single key to the length of its name. The store copies
+// the shorter name and shares the longer one.
+var longKeys = map[int]int{2: 1024, 3: 128 << 10}
+
 // reset restores the fixtures. It also triggers each database's one-time table allocation, so that
 // this cost is not attributed to a command.
 func (a *audit) reset() {
@@ -233,6 +249,10 @@ func (a *audit) reset() {
 		for key, v := range missing {
 			tx.Set([]byte(key), v, 0)
 		}
+		if a.db != 0 {
+			tx.Begin(a.db)
+			tx.Set([]byte(a.generator.HugeString()[:longKeys[a.db]]), store.StringValue(nil), 0)
+		}
 		tx.ChangeSystem(func(s *store.System) { *s = a.system })
 		_ = tx.PutShared() // recreates the table of a deleted policy
 		tx.MaintainSessions()
@@ -247,50 +267,38 @@ func (a *audit) execute(args []string, times int) (cost testkit.Cost, work int64
 		// that is not measured.
 		a.run("audit", byteArgs([]string{"APPEND", args[len(args)-2], "x"}))
 	}
-	return a.measure(args, times)
+	return a.measureIn(a.db, args, times)
 }
 
-// measure is like execute, but starts from the current state. It undoes the last execution.
+// measure is like execute, but starts from the current state. It undoes the executions.
 func (m *memory) measure(args []string, times int) (cost testkit.Cost, work int64, reply resp.Value) {
-	c := command.Call{Args: byteArgs(args)}
+	return m.measureIn(0, args, times)
+}
+
+func (m *memory) measureIn(db int, args []string, times int) (cost testkit.Cost, work int64, reply resp.Value) {
+	c := command.Call{DB: db, Args: byteArgs(args)}
 	c.Spec, _ = m.table.Lookup(c.Args)
 	m.update(func(tx *store.Tx) {
 		cost = testkit.Measure(func() {
-			for i := range times {
-				var r resp.Value
-				if c.Spec.Do.Route == command.RouteRead {
-					r = c.Read(&tx.Reader, m)
-				} else {
-					r = c.Write(tx, m)
-				}
-				if i == 0 {
-					reply = r
-				}
+			if times == 1 {
+				reply = c.Write(tx, m)
+				return
+			}
+			tx.Begin(db)
+			for i := 0; i < times && tx.Err() == nil; i++ {
+				c.WriteQueued(tx, m)
 			}
 		})
 		work = tx.Work()
+		cost.TimeOnly = max(work-tx.Allocated(), 0)
 		tx.Undo()
 	})
 	return cost, work, reply
 }
 
-func (a *audit) command(t *testing.T, spec *command.Spec) {
+// generatorFor returns a generator with valid argument values for a command.
+func (a *audit) generatorFor(t *testing.T, spec *command.Spec) extreme.Generator {
 	t.Helper()
-	const failuresShown = 3
-	succeeded, failures := false, 0
-	check := func(mode string, args []string, times int) {
-		var reply resp.Value
-		cost, work, covered := a.Check(func() (cost testkit.Cost, work int64) {
-			cost, work, reply = a.execute(args, times)
-			return cost, work
-		})
-		succeeded = succeeded || mode == "alone" && !reply.IsError()
-		if !covered {
-			if failures++; failures <= failuresShown {
-				t.Errorf("%s, %s: allocated %d bytes in %v, but was charged %d", abbreviated(args), mode, cost.Bytes, cost.CPU, work)
-			}
-		}
-	}
 	generator := a.generator
 	switch {
 	case spec.Group == "stream":
@@ -302,24 +310,77 @@ func (a *audit) command(t *testing.T, spec *command.Spec) {
 		a.reset()
 		generator.Values = map[string][]string{"serialized-value": {string(a.do(t, "FUNCTION", "DUMP").Bytes())}}
 	}
-	loop := fmt.Sprintf("for i = 1, %d do redis.pcall(unpack(ARGV)) end", auditRepeats)
-	for _, key := range a.fixtureKeys(spec) {
-		for _, args := range generator.Calls(spec, key) {
-			if !spec.Accepts(len(args)) {
-				continue
-			}
-			if check("alone", args, 1); spec.Do.Check(byteArgs(args)) != nil {
-				continue // rejected before it reaches the store
-			}
-			check("in a transaction", args, auditRepeats)
-			if spec.Scriptable() {
-				check("in a script", append([]string{"EVAL", loop, "0"}, args...), 1)
+	return generator
+}
+
+func (a *audit) command(t *testing.T, spec *command.Spec) {
+	t.Helper()
+	generator, succeeded := a.generatorFor(t, spec), false
+	a.failures = 0
+	for _, a.db = range []int{2, 3, 0} {
+		if a.db != 0 && spec.HasKeys() {
+			continue
+		}
+		for _, key := range a.fixtureKeys(spec) {
+			for _, args := range generator.Calls(spec, key) {
+				succeeded = spec.Accepts(len(args)) && a.call(t, spec, args) || succeeded
 			}
 		}
 	}
 	if !succeeded {
 		t.Error("no generated call succeeds; add argument values so that the audit covers this command")
 	}
+}
+
+// call audits one call in every way that it can be executed, and reports whether it succeeds.
+func (a *audit) call(t *testing.T, spec *command.Spec, args []string) bool {
+	t.Helper()
+	work, reply := a.check(t, "alone", args, 1)
+	if spec.Do.Check(byteArgs(args)) != nil {
+		return false // rejected before it reaches the store
+	}
+	times := int(min(max(auditWork/max(work, 1), minRepeats), maxRepeats))
+	a.check(t, "in a transaction", args, times)
+	if spec.Scriptable() {
+		loop := fmt.Sprintf("for i = 1, %d do redis.pcall(unpack(ARGV)) end", minRepeats)
+		a.check(t, "in a script", append([]string{"EVAL", loop, "0"}, args...), 1)
+	}
+	if spec.Do.Logged() && !spec.Has(command.FlagDenyOOM) && !reply.IsError() {
+		a.checkNoAllowance(t, spec, args)
+	}
+	return !reply.IsError()
+}
+
+func (a *audit) check(t *testing.T, mode string, args []string, times int) (work int64, reply resp.Value) {
+	t.Helper()
+	const failuresShown = 3
+	cost, work, covered := a.Check(func() (cost testkit.Cost, work int64) {
+		cost, work, reply = a.execute(args, times)
+		return cost, work
+	})
+	if !covered {
+		if a.failures++; a.failures <= failuresShown {
+			t.Errorf("%s, %s in database %d: allocated %d bytes in %v, but was charged %d", abbreviated(args), mode, a.db, cost.Bytes, cost.CPU, work)
+		}
+	}
+	return work, reply
+}
+
+// checkNoAllowance checks a call that is permitted when memory is low. Once the shared reserve is
+// used up, it must add nothing, because clients could multiply any allowance per key or group.
+func (a *audit) checkNoAllowance(t *testing.T, spec *command.Spec, args []string) {
+	t.Helper()
+	a.reset()
+	a.update(func(tx *store.Tx) {
+		before := tx.Used()
+		tx.SetMemoryBudget(store.MemoryBudget{Capacity: 1 << 40, MaxData: before})
+		c := command.Call{Spec: spec, DB: a.db, Args: byteArgs(args), User: acl.DefaultName, LowMemory: true}
+		reply := c.Write(tx, a)
+		if added := tx.Used() - before; added > 0 || strings.HasPrefix(string(reply.Bytes()), "NOPERM") {
+			t.Errorf("%s added %d bytes to a full dataset: %.50q", abbreviated(args), added, reply.Bytes())
+		}
+		tx.Undo()
+	})
 }
 
 func abbreviated(args []string) string {

@@ -33,10 +33,22 @@ func TestCostAuditOfLocalCommands(t *testing.T) {
 		if port == "sentinel" {
 			g.Huge, g.Many = 16<<10, 1000 // the Sentinel port's request limits
 		}
+		subscribeToLongNames(t, addr, g.Huge)
 		for spec := range table.Each() {
 			if spec.Do.Route == command.RouteLocal && !slices.Contains(unaudited, spec.FullName()) {
 				t.Run(port+"/"+spec.FullName(), func(t *testing.T) { auditLocal(t, addr, spec, g.Calls(spec, "key")) })
 			}
+		}
+	}
+}
+
+// subscribeToLongNames creates channels and patterns for the commands that list them.
+func subscribeToLongNames(t *testing.T, addr string, size int) {
+	t.Helper()
+	c := testkit.MustDial(t, addr)
+	for i := range 4 {
+		for _, name := range []string{"SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"} {
+			_, _ = c.Do(name, strings.Repeat("c", size-i)) // the Sentinel port lacks SSUBSCRIBE
 		}
 	}
 }

@@ -14,6 +14,8 @@ type Cost struct {
 	// objects in batches, so the value can be off by tens of kilobytes.
 	Bytes int64
 	CPU   time.Duration // CPU time of the calling thread
+	// TimeOnly is the part of the charged work that does not pay for memory. Measure leaves it 0.
+	TimeOnly int64
 }
 
 // Measure calls fn and returns its cost. Allocations by other goroutines are counted too, so the
@@ -63,7 +65,7 @@ func (a Auditor) Check(run func() (Cost, int64)) (best Cost, work int64, covered
 		}
 		best = Cost{Bytes: min(best.Bytes, cost.Bytes), CPU: min(best.CPU, cost.CPU)}
 		fast := a.Reference == 0 || float64(best.CPU) <= a.Reference*float64(cpuPerWork*work+cpuSlack)
-		if fast && best.Bytes <= bytesPerWork*work+bytesSlack {
+		if fast && best.Bytes <= bytesPerWork*(work-cost.TimeOnly)+bytesSlack {
 			return best, work, true
 		}
 	}
