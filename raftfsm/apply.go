@@ -58,9 +58,9 @@ func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic
 		a.work += tx.Work()
 	}
 	a.cb.view = func(r *store.Reader) {
-		r.KeepReply(a.inlineReplies, false)
+		r.Memory.KeepReply(a.inlineReplies, false)
 		a.cb.reply = a.cb.read.Read(r, a)
-		a.inlineReplies = r.ReplyMemory()
+		a.inlineReplies = r.Memory.Replies()
 	}
 	a.cb.prefetch = func(r *store.Reader) { r.Prefetch(a.cb.keys) }
 	return a

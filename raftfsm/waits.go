@@ -65,11 +65,11 @@ func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all
 			for more := true; more; more = last != nil {
 				taken := a.store.Update(timestamp, seed, func(tx *store.Tx) {
 					tx.SetMemoryBudget(a.memory)
-					tx.KeepReply(replies, false)
+					tx.Memory.KeepReply(replies, false)
 					if last = tx.NextWaiter(p, last); last != nil {
 						a.serveWaiter(tx, last, p.Key, a.work > budget)
 					}
-					a.work, replies = a.work+tx.Work(), tx.ReplyMemory()
+					a.work, replies = a.work+tx.Work(), tx.Memory.Replies()
 				})
 				next = append(next, taken...)
 			}

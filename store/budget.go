@@ -34,67 +34,73 @@ func (s *Store) SetMemoryBudget(b MemoryBudget) { s.memory.budget.Store(&b) }
 func (s *Store) MemoryBudget() MemoryBudget { return *s.memory.budget.Load() }
 
 // SetMemoryBudget sets the budget of the request, which must not have begun.
-func (tx *Tx) SetMemoryBudget(b MemoryBudget) { tx.memory = b.forRequest(tx.Used()) }
+func (tx *Tx) SetMemoryBudget(b MemoryBudget) { tx.Memory = b.forRequest(&tx.Reader, tx.Used()) }
 
-// requestMemory tracks the memory that a request keeps until its reply is sent. The changes in
-// Tx.HeldBytes count as well.
-type requestMemory struct {
+// MemoryLimit is like RequestMemory.Limit for a read of the view.
+func (f *Frozen) MemoryLimit() int64 {
+	return f.store.MemoryBudget().forRequest(nil, f.store.Used()).limit
+}
+
+// RequestMemory limits the memory that a request keeps until its reply is sent: its replies, and
+// the changes counted by Tx.HeldBytes.
+type RequestMemory struct {
+	r       *Reader
 	limit   int64
-	replies int64 // memory of the replies so far
+	replies int64
 	maxData int64 // see MemoryBudget.MaxData
 }
 
 // forRequest returns the limits of a request that finds a dataset of the given size.
-func (b MemoryBudget) forRequest(used int64) requestMemory {
+func (b MemoryBudget) forRequest(r *Reader, used int64) RequestMemory {
 	if b == (MemoryBudget{}) {
-		return requestMemory{limit: defaultRequestMemory, maxData: math.MaxInt64}
+		return RequestMemory{r: r, limit: defaultRequestMemory, maxData: math.MaxInt64}
 	}
-	return requestMemory{limit: max((b.Capacity-used)/requestShare, minRequestMemory), maxData: max(b.MaxData, used)}
+	return RequestMemory{r: r, limit: max((b.Capacity-used)/requestShare, minRequestMemory), maxData: max(b.MaxData, used)}
 }
 
-// MemoryLimit returns the number of bytes that the request may keep.
-func (r *Reader) MemoryLimit() int64 { return r.memory.limit }
+// Limit returns the number of bytes that the request may keep.
+func (m *RequestMemory) Limit() int64 { return m.limit }
 
-// MemoryLimit is like Reader.MemoryLimit.
-func (f *Frozen) MemoryLimit() int64 { return f.store.MemoryBudget().forRequest(f.store.Used()).limit }
+// Extend raises the limit by the given number of bytes.
+func (m *RequestMemory) Extend(bytes int64) { m.limit += bytes }
 
-// ExtendMemory raises the request's memory limit by the given number of bytes.
-func (r *Reader) ExtendMemory(bytes int64) { r.memory.limit += bytes }
+// Allocated estimates the bytes that the request has allocated so far, including garbage.
+func (m *RequestMemory) Allocated() int64 { return m.r.work - m.r.alloc.exempt }
 
-// ReplyMemory returns the total that was passed to KeepReply.
-func (r *Reader) ReplyMemory() int64 { return r.memory.replies }
+// Replies returns the total that was passed to KeepReply.
+func (m *RequestMemory) Replies() int64 { return m.replies }
 
-// KeepReply counts the memory of a reply toward the request's limit. shared must be set if the
-// reply also refers to values in the store, which then stay allocated even if they are replaced.
-func (r *Reader) KeepReply(bytes int64, shared bool) {
-	if r.memory.replies += bytes; shared && r.tx != nil {
-		h := &r.tx.held
+// KeepReply counts the memory of a reply toward the limit. shared must be set if the reply also
+// refers to values in the store, which then stay allocated even if they are replaced.
+func (m *RequestMemory) KeepReply(bytes int64, shared bool) {
+	if m.replies += bytes; shared && m.r.tx != nil {
+		h := &m.r.tx.held
 		h.bytes, h.credited, h.values = h.bytes+h.credited, 0, nil
 	}
 }
 
 // BeginCommand limits the allocations of a command to the memory that the request has not kept so
-// far. The limit applies until the next call of BeginCommand or EndCommand.
-func (r *Reader) BeginCommand() {
-	left := r.memory.limit - r.memory.replies
-	if r.tx != nil {
-		left -= r.tx.HeldBytes()
+// far. The Meter enforces that limit until the next call of BeginCommand or EndCommand.
+func (m *RequestMemory) BeginCommand() {
+	left := m.limit - m.replies
+	if m.r.tx != nil {
+		left -= m.r.tx.HeldBytes()
 	}
-	r.maxAllocated = r.Allocated() + left
+	m.r.alloc.max = m.Allocated() + left
 }
 
-// EndCommand aborts the request if the command has exceeded a limit. Whatever else the command
-// has allocated is garbage, and does not count against later commands.
-func (r *Reader) EndCommand() {
-	if err := r.Err(); err != nil {
-		r.Abort(err)
+// EndCommand aborts the request if the command has exceeded a limit. Whatever the command has
+// allocated but not kept is garbage, and does not count against later commands.
+func (m *RequestMemory) EndCommand() {
+	if err := m.r.Err(); err != nil {
+		m.r.Abort(err)
 	}
-	r.maxAllocated = noLimit
+	m.r.alloc.max = noLimit
 }
 
 // CheckGrowth aborts the request if it has grown the dataset beyond MemoryBudget.MaxData.
-func (tx *Tx) CheckGrowth() {
-	if tx.Used() > tx.memory.maxData && tx.Left() >= 0 {
-		tx.Abort(resp.ErrMemoryLimit)
+func (m *RequestMemory) CheckGrowth() {
+	if m.r.Used() > m.maxData && m.r.Left() >= 0 {
+		m.r.Abort(resp.ErrMemoryLimit)
 	}
 }

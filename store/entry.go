@@ -21,7 +21,7 @@ const entryOverhead = 100
 type Entry struct {
 	entry
 	reader *Reader // charged for copies of the value
-	pruned *Value  // replaces the stored value if that has expired fields; see Reader.withoutExpired
+	pruned *Value  // replaces the stored value if that has expired fields; see entry.withoutExpired
 }
 
 // entry locates a key's slot, which holds a header followed by the key. The zero entry stands for a

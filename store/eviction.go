@@ -135,9 +135,9 @@ func (s *Store) recountTotal() {
 	}
 }
 
-func (s *Store) evictable(p policy) (n int) {
-	for i := range s.dbs {
-		n += s.dbs[i].keys.evictable(p)
+func (v *Evictor) evictable() (n int) {
+	for _, d := range v.store.dbs {
+		n += d.keys.evictable(v.policy)
 	}
 	return n
 }
@@ -258,7 +258,7 @@ func (v *Evictor) isCurrent(s *candidate, now int64) bool {
 // sample adds up to n keys from one database to the pool and reports whether any key is evictable.
 // The database is chosen at random, weighted by its number of evictable keys.
 func (v *Evictor) sample(now int64, n int) bool {
-	all := v.store.evictable(v.policy)
+	all := v.evictable()
 	if all == 0 {
 		return false
 	}

@@ -10,22 +10,28 @@ import (
 // Meter counts the work of a request, which is a command, a script or a transaction, against
 // work-limit. Work depends only on the state and the arguments, so it is the same on every node.
 // Its unit is a nominal nanosecond. Allocating a byte costs about one unit, so a Meter also limits
-// the memory of each command; see Reader.BeginCommand.
+// the memory of each command; see RequestMemory.
 type Meter struct {
-	work     int64 // total work charged so far
-	limit    int64 // total work at which the request must stop
-	aborted  error // see Abort
-	trial    bool  // the request runs with the reduced limit of Store.TryView
-	inScript bool
-	code     string // see SpendOnCode
-
-	timeOnly     int64 // the part of work that was charged by SpendTime
-	maxAllocated int64 // value of Allocated at which the running command must stop
+	work    int64 // total work charged so far
+	limit   int64 // total work at which the request must stop
+	aborted error // see Abort
+	trial   bool  // the request runs with the reduced limit of Store.TryView
+	script  struct {
+		running bool
+		code    string // see SpendOnCode
+	}
+	alloc struct {
+		exempt int64 // the part of work that was charged by SpendTime
+		max    int64 // limit on the rest of work for the running command
+	}
 }
 
 const noLimit = math.MaxInt64 / 2
 
-func newMeter(limit int64) Meter { return Meter{limit: limit, maxAllocated: noLimit} }
+func newMeter(limit int64) (m Meter) {
+	m.limit, m.alloc.max = limit, noLimit
+	return m
+}
 
 // Spend charges the given amount of work. Call it before doing the work, and stop if Left is
 // negative afterward.
@@ -34,14 +40,11 @@ func (m *Meter) Spend(work int64) { m.work += work }
 // SpendTime is like Spend, but for work that allocates nothing.
 func (m *Meter) SpendTime(work int64) {
 	m.work += work
-	m.timeOnly += work
+	m.alloc.exempt += work
 }
 
-// Allocated estimates the bytes that the request has allocated so far, including garbage.
-func (m *Meter) Allocated() int64 { return m.work - m.timeOnly }
-
 // Left returns the work that may still be passed to Spend. It is negative if the request must stop.
-func (m *Meter) Left() int64 { return min(m.limit-m.work, m.maxAllocated-m.Allocated()) }
+func (m *Meter) Left() int64 { return min(m.limit-m.work, m.alloc.max+m.alloc.exempt-m.work) }
 
 // Work returns the work that the request has done so far. It excludes charges beyond the limit,
 // because that work was never done.
@@ -63,7 +66,7 @@ func (m *Meter) Err() error {
 	switch {
 	case m.work > m.limit:
 		return cmp.Or[error](m.aborted, resp.ErrWork)
-	case m.Allocated() > m.maxAllocated:
+	case m.work-m.alloc.exempt > m.alloc.max:
 		return resp.ErrRequestMemory
 	}
 	return nil
@@ -72,8 +75,8 @@ func (m *Meter) Err() error {
 // SpendOnCode charges for loading the named script or library, unless it is the last one that the
 // request has loaded. Libraries call one script thousands of times in a transaction.
 func (m *Meter) SpendOnCode(name string, work int64) {
-	if name != m.code {
-		m.code = name
+	if name != m.script.code {
+		m.script.code = name
 		m.Spend(work)
 	}
 }
@@ -84,13 +87,13 @@ func (m *Meter) IsTrial() bool { return m.trial }
 
 // RunScript calls run, which runs a script. The interpreter limits its own memory.
 func (m *Meter) RunScript(run func()) {
-	m.inScript, m.maxAllocated = true, noLimit
-	defer func() { m.inScript = false }()
+	m.script.running, m.alloc.max = true, noLimit
+	defer func() { m.script.running = false }()
 	run()
 }
 
 // InScript reports whether the running command was called by a script.
-func (m *Meter) InScript() bool { return m.inScript }
+func (m *Meter) InScript() bool { return m.script.running }
 
 // Work limits and costs. See Meter.
 const (

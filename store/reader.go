@@ -15,7 +15,7 @@ const maxExpiredPerView = 1024
 // key and records the event.
 type Reader struct {
 	Meter
-	memory   requestMemory
+	Memory   RequestMemory
 	store    *Store
 	tx       *Tx // the enclosing Tx; nil inside View
 	now      int64
@@ -119,7 +119,7 @@ func (r *Reader) handleExpired(e entry) *Entry {
 	if e.expired(r.now) {
 		return nil
 	}
-	return r.withoutExpired(e)
+	return e.withoutExpired(r)
 }
 
 // prunedHash caches a copy of a hash without its expired fields. Pruning a large hash takes
@@ -136,7 +136,7 @@ func (p *prunedHash) matches(e entry, now int64) bool {
 }
 
 // withoutExpired returns the entry without its expired fields, or nil if nothing is left.
-func (r *Reader) withoutExpired(e entry) *Entry {
+func (e entry) withoutExpired(r *Reader) *Entry {
 	slot := &r.store.views.pruned[e.hash%uint64(len(r.store.views.pruned))]
 	cached := slot.Load()
 	if !cached.matches(e, r.now) {

@@ -245,7 +245,7 @@ func (tx *Tx) MaintainSessions() {
 		}
 	}
 	for i, until := 0, tx.work+maintenanceWork; i < len(tables); i++ {
-		if mayScan(&tables[i], tx.Used() >= tx.memory.maxData) {
+		if mayScan(&tables[i], tx.Used() >= tx.Memory.maxData) {
 			x.scan(&tables[i], until)
 		}
 	}
@@ -262,7 +262,7 @@ func mayScan(t *session.Table, full bool) bool {
 func (s *Store) SessionMaintenanceDue(now int64) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	full := s.Used() >= s.MemoryBudget().forRequest(0).maxData
+	full := s.Used() >= s.MemoryBudget().forRequest(nil, 0).maxData
 	for i := range s.sessions {
 		if t := &s.sessions[i]; mayScan(t, full) || t.HasExpiredTombstone(now-tombstoneSlack) {
 			return true

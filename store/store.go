@@ -138,7 +138,7 @@ func (s *Store) view(now int64, db int, trial bool, fn func(r *Reader)) (expired
 	r := s.views.readers.Get().(*Reader)
 	s.mu.RLock()
 	r.Meter, r.now, r.db, r.noTouch = newMeter(s.sys.Settings.WorkLimit()), now, db, false
-	r.memory = s.MemoryBudget().forRequest(s.Used())
+	r.Memory = s.MemoryBudget().forRequest(r, s.Used())
 	if trial {
 		r.limit, r.trial = min(r.limit, trialWork), true
 	}
@@ -218,7 +218,7 @@ func (s *Store) Replace(built *Store) {
 	s.content = built.content
 	s.published.unloaded.Store(false)
 	built.content = content{}
-	s.countWaiters()
+	s.published.countWaiters(&s.waiters)
 	s.published.setSystem(&s.sys)
 	s.updatePressure()
 }

@@ -146,7 +146,7 @@ func (tx *Tx) Wait(w Waiter) error {
 	}
 	w.Since = tx.version()
 	ws.add(&w)
-	tx.store.countWaiters()
+	tx.store.published.countWaiters(ws)
 	return nil
 }
 
@@ -156,7 +156,7 @@ func (tx *Tx) RemoveWaiter(id WaitID) bool {
 	w := ws.byID[id]
 	if w != nil {
 		ws.remove(w)
-		tx.store.countWaiters()
+		tx.store.published.countWaiters(ws)
 	}
 	return w != nil
 }
@@ -216,7 +216,7 @@ func (tx *Tx) nextConsumer(e *Entry, queue []*Waiter) *Waiter {
 // WaiterCount returns the number of waiters. It is lock-free.
 func (s *Store) WaiterCount() int { return int(s.published.waiters.Load()) }
 
-func (s *Store) countWaiters() { s.published.waiters.Store(int64(len(s.waiters.byID))) }
+func (p *published) countWaiters(ws *waiters) { p.waiters.Store(int64(len(ws.byID))) }
 
 // WaitIDs returns the IDs of all waiters in unspecified order.
 func (s *Store) WaitIDs() []WaitID {
@@ -298,5 +298,5 @@ func (f *Frozen) Waiters() []*Waiter {
 // Frozen.Waiters.
 func (s *Store) LoadWaiter(w Waiter) {
 	s.waiters.add(&w)
-	s.countWaiters()
+	s.published.countWaiters(&s.waiters)
 }

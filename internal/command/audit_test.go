@@ -290,7 +290,7 @@ func (m *memory) measureIn(db int, args []string, times int) (cost testkit.Cost,
 			}
 		})
 		work = tx.Work()
-		cost.TimeOnly = max(work-tx.Allocated(), 0)
+		cost.TimeOnly = max(work-tx.Memory.Allocated(), 0)
 		tx.Undo()
 	})
 	return cost, work, reply

@@ -106,9 +106,9 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 // charges for keys and values. A handler only has to charge for other work that grows with its
 // input. The cost audit (audit_test.go) detects missing charges.
 func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
-	before, used := r.Allocated(), r.Used()
+	before, used := r.Memory.Allocated(), r.Used()
 	r.Spend(c.Spec.Work(c.Args)) // before BeginCommand, because the arguments are already in memory
-	if r.BeginCommand(); r.Left() < 0 {
+	if r.Memory.BeginCommand(); r.Left() < 0 {
 		return resp.Err(r.Err())
 	}
 	var reply resp.Value
@@ -120,14 +120,14 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 		if reply = do.Script(newScriptContext(c, r, tx, o), c.Args); tx != nil && do.Logged() {
 			o.Applied(c, nil)
 		}
-		r.EndCommand()
-		r.KeepReply(reply.Memory(), false)
+		r.Memory.EndCommand()
+		r.Memory.KeepReply(reply.Memory(), false)
 		return reply
 	case do.Apply != nil:
 		reply = c.apply(tx, o)
 		// Charge for all added data. A copied value may share memory with the original for now, but
 		// it will have its own after a restart.
-		r.Spend(max(r.Used()-used-(r.Allocated()-before), 0))
+		r.Spend(max(r.Used()-used-(r.Memory.Allocated()-before), 0))
 	case do.Read != nil:
 		if err := c.checkReadable(r.Primacy()); err != nil {
 			reply = resp.Err(err)
@@ -137,15 +137,15 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	default:
 		reply = do.InScript(r, c.Args)
 	}
-	if r.EndCommand(); reply.IsError() && c.hitLimit(reply) {
-		r.Abort(resp.Error(reply.Bytes()))
+	if reply.IsError() {
+		c.abortAtLimit(r, resp.Error(reply.Bytes()))
 	}
-	if err := r.Err(); err != nil {
-		return resp.Err(err)
+	if r.Memory.EndCommand(); r.Left() < 0 {
+		return resp.Err(r.Err())
 	}
 	// Any reply memory beyond the charged work is shared with the store.
-	if reply = reply.AtMost(r.Allocated() - before); !r.InScript() {
-		r.KeepReply(reply.Memory(), reply.Shared())
+	if reply = reply.AtMost(r.Memory.Allocated() - before); !r.InScript() {
+		r.Memory.KeepReply(reply.Memory(), reply.Shared())
 	}
 	return reply
 }
@@ -161,21 +161,23 @@ func (c *Call) apply(tx *store.Tx, o Observer) resp.Value {
 	events := tx.Events()
 	o.Applied(c, events[min(first, len(events)):])
 	if c.User != "" { // an import pauses instead
-		tx.CheckGrowth()
+		tx.Memory.CheckGrowth()
 	}
 	return reply
 }
 
-// hitLimit reports whether a handler's error reply is one that Redis may not have returned. Such an
-// error aborts the whole transaction or script, which was written for Redis and does not expect it.
-func (c *Call) hitLimit(reply resp.Value) bool {
-	switch resp.Error(reply.Bytes()) {
-	case resp.ErrWork, resp.ErrFunctionsFull, resp.ErrLibraryLimit, resp.ErrTooManyUsers:
-		return true
+// abortAtLimit aborts the request if a handler's error is one that Redis may not have returned. The
+// transaction or script was written for Redis, and does not expect such an error.
+func (c *Call) abortAtLimit(r *store.Reader, err resp.Error) {
+	switch err {
+	case resp.ErrWork: // the meter knows whether work or memory has run out
+		r.Spend(max(r.Left()+1, 0))
+	case resp.ErrFunctionsFull, resp.ErrLibraryLimit, resp.ErrTooManyUsers:
+		r.Abort(err)
 	case resp.ErrTooBig: // the parser rejects sizes beyond Redis's own maximum
-		return c.Spec.Do.Check(c.Args) == nil
-	default:
-		return false
+		if c.Spec.Do.Check(c.Args) == nil {
+			r.Abort(err)
+		}
 	}
 }
 

@@ -123,8 +123,8 @@ const effectsWork = 200 * store.WorkPerMilli
 // have already been executed by the source, so the importer must transfer them in some other way.
 func (sc *ScriptContext) applyEffects(args [][]byte) error {
 	sc.r.Extend(effectsWork)
-	sc.r.ExtendMemory(effectsWork)
-	sc.r.EndCommand() // each effect is a command of its own
+	sc.r.Memory.Extend(effectsWork)
+	sc.r.Memory.EndCommand() // each effect is a command of its own
 	for len(args) > 0 {
 		e, rest, err := decodeEffect(args)
 		if err == nil {

@@ -214,10 +214,10 @@ func (sc *ScriptContext) MemoryLeft() int64 {
 // script-memory-limit or the request's memory limit. All commands in a transaction share these.
 func (sc *ScriptContext) runLimited(run func() (resp.Value, error)) (reply resp.Value) {
 	limit, exceeded := sc.r.System().Settings.ScriptMemory(), resp.ErrScriptMemory
-	if sc.r.MemoryLimit() < limit {
-		limit, exceeded = sc.r.MemoryLimit(), resp.ErrRequestMemory
+	if sc.r.Memory.Limit() < limit {
+		limit, exceeded = sc.r.Memory.Limit(), resp.ErrRequestMemory
 	}
-	sc.memory = limit - sc.r.ReplyMemory()
+	sc.memory = limit - sc.r.Memory.Replies()
 	var err error
 	switch sc.r.RunScript(func() { reply, err = run() }); {
 	case errors.Is(err, script.ErrMemory):

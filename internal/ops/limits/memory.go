@@ -39,14 +39,16 @@ type Memory struct {
 	used  atomic.Int64 // bytes in use at the last measurement
 
 	// The remaining fields are owned by the Run goroutine.
-	meter    *memlimit.Meter
-	cycle    uint64        // most recent GC cycle observed
-	dataAtGC int64         // lower bound on the dataset's share of the heap at that cycle
-	lastData int64         // the dataset's share of the heap at the previous measurement
-	peak     int64         // largest dataset size since the heap was last released
-	nextGC   time.Duration // earliest clock.Mono time at which another GC may be forced
-	peerData int64         // size of the dataset when the other nodes last had enough memory
-	low      bool          // whether the low-memory error has been logged
+	meter *memlimit.Meter
+	gc    struct {
+		cycle uint64        // most recent cycle observed
+		data  int64         // lower bound on the dataset's share of the heap at that cycle
+		next  time.Duration // earliest clock.Mono time at which another GC may be forced
+	}
+	lastData int64 // the dataset's share of the heap at the previous measurement
+	peak     int64 // largest dataset size since the heap was last released
+	peerData int64 // size of the dataset when the other nodes last had enough memory
+	low      bool  // whether the low-memory error has been logged
 }
 
 // NewMemory returns a Memory after taking an initial measurement. If ownsProcess is set, the Memory
@@ -155,9 +157,9 @@ func (m *Memory) measure() {
 	slack := min(slots.Resident-slots.Allocated, limit/100*slackPercent)
 	full := limit/100*fullPercent + slack
 	// The last GC may have run during a large request, or data may be counted twice.
-	if now := clock.Mono(); inUse > full && inUse-slabs-m.lastData > limit/100*overcountPercent && now >= m.nextGC {
+	if now := clock.Mono(); inUse > full && inUse-slabs-m.lastData > limit/100*overcountPercent && now >= m.gc.next {
 		runtime.GC()
-		m.nextGC = now + gcPauseFactor*(clock.Mono()-now)
+		m.gc.next = now + gcPauseFactor*(clock.Mono()-now)
 		inUse, _, data = m.inUse()
 	}
 	m.state.SetCeiling(data + full - inUse)
@@ -192,12 +194,12 @@ func (m *Memory) setBudget(limit, full, data, overhead int64) {
 func (m *Memory) inUse() (all, slabs, data int64) {
 	data = m.state.Used()
 	need, heapData := m.meter.Read(), m.state.HeapUsed()
-	if need.Cycle != m.cycle { // a GC cycle has run since the previous measurement
-		m.cycle, m.dataAtGC = need.Cycle, min(m.lastData, heapData)
+	if need.Cycle != m.gc.cycle { // a GC cycle has run since the previous measurement
+		m.gc.cycle, m.gc.data = need.Cycle, min(m.lastData, heapData)
 	}
 	m.lastData = heapData
 	// Copies of a large value share memory only until the next restart, so they count in full.
-	all = max(need.Slabs+max(need.Live+heapData-m.dataAtGC, heapData), data) + need.Other
+	all = max(need.Slabs+max(need.Live+heapData-m.gc.data, heapData), data) + need.Other
 	m.used.Store(all)
 	return all, need.Slabs, data
 }
