@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
 )
 
@@ -69,10 +68,8 @@ func TestConfigSetAnswersHalfClosedClients(t *testing.T) {
 	})
 }
 
-// P7: CONFIG GET accepts any number of patterns, unless matching them takes too long.
-func TestConfigGetLimitsMatching(t *testing.T) {
+// CONFIG GET accepts any number of patterns.
+func TestConfigGetAcceptsManyPatterns(t *testing.T) {
 	t.Parallel()
-	p := start(t).dial(t)
-	p.want("CONFIG GET"+strings.Repeat(" x*", 20_000), "[]")
-	p.want("CONFIG GET"+strings.Repeat(" *", 1_000_000), "!"+string(resp.ErrPattern))
+	start(t).dial(t).want("CONFIG GET"+strings.Repeat(" x*", 20_000), "[]")
 }

@@ -93,12 +93,12 @@ func (n *fakeNode) Replicas() []topology.ReplicaState {
 
 func (n *fakeNode) Rewrite() error { return errors.New("The server is running without a config file") }
 
-func (n *fakeNode) Match(pattern string, work *glob.Work) []config.Setting {
+func (n *fakeNode) Match(patterns []string, work *glob.Work) []config.Setting {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var out []config.Setting
 	for _, name := range []string{"databases", "maxclients", "timeout"} {
-		if glob.MatchFoldWithin(work, pattern, name) {
+		if slices.ContainsFunc(patterns, func(p string) bool { return glob.MatchFoldWithin(work, p, name) }) {
 			out = append(out, config.Setting{Name: name, Value: n.mu.settings[name]})
 		}
 	}

@@ -61,25 +61,28 @@ func (s *Settings) OnSubmit(fn Submit) {
 
 // Get returns the directive with the given case-insensitive name, if there is one. It includes
 // foreign directives and returns secrets as empty strings.
-func (s *Settings) Get(name string) []Setting {
-	items := allItems()
-	i, found := slices.BinarySearchFunc(items, strings.ToLower(name), func(it item, name string) int { return strings.Compare(it.name, name) })
-	if !found {
-		return nil
-	}
-	return []Setting{{items[i].name, items[i].get(s.Config())}}
-}
+func (s *Settings) Get(name string) []Setting { return s.Match([]string{name}, new(glob.Work)) }
 
-// Match is like Get, but for a glob pattern, and sorts the result by name. It subtracts the cost of
-// matching from work. Once that is used up, no further names match.
-func (s *Settings) Match(pattern string, work *glob.Work) (found []Setting) {
-	if !strings.ContainsAny(pattern, `*?[\`) {
-		return s.Get(pattern)
-	}
-	c := s.Config()
-	for _, item := range allItems() {
-		if !item.hidden && glob.MatchFoldWithin(work, pattern, item.name) {
-			found = append(found, Setting{item.name, item.get(c)})
+// Match is like Get, but for glob patterns. It returns each directive once, spelled like the
+// pattern if that is its name. It subtracts the cost of matching from work; once that is used up,
+// only names match.
+func (s *Settings) Match(patterns []string, work *glob.Work) (found []Setting) {
+	c, items := s.Config(), allItems()
+	seen := make([]bool, len(items))
+	for _, pattern := range patterns {
+		i, named := slices.BinarySearchFunc(items, strings.ToLower(pattern), func(it item, name string) int {
+			return strings.Compare(it.name, name)
+		})
+		if named && !seen[i] {
+			found, seen[i] = append(found, Setting{pattern, items[i].get(c)}), true
+		}
+		if !strings.ContainsAny(pattern, `*?[\`) || *work <= 0 {
+			continue
+		}
+		for i, item := range items {
+			if !item.hidden && glob.MatchFoldWithin(work, pattern, item.name) && !seen[i] {
+				found, seen[i] = append(found, Setting{item.name, item.get(c)}), true
+			}
 		}
 	}
 	return found

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -91,11 +92,21 @@ func TestSetIsAllOrNothing(t *testing.T) {
 	}
 }
 
-// CONFIG GET matches names and patterns case-insensitively and sorts the results by name.
+// P7: matching stops when its budget is used up, and lists each directive once.
+func TestMatchIsBounded(t *testing.T) {
+	s, work := config.NewSettings(config.Default()), glob.Work(1<<20)
+	got := s.Match([]string{"po?t", "port", "*[" + strings.Repeat("x", 1<<20) + "]", "*"}, &work)
+	if len(got) != 1 || work > 0 {
+		t.Errorf("%d directives matched, and %d steps are left", len(got), work)
+	}
+}
+
+// CONFIG GET matches names and patterns case-insensitively and sorts the results by name. Like
+// Redis, it echoes a name as the client spelled it.
 func TestGet(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	for pattern, want := range map[string][]config.Setting{
-		"PoRt":              {{Name: "port", Value: "6379"}},
+		"PoRt":              {{Name: "PoRt", Value: "6379"}},
 		"TIME*":             {{Name: "timeout", Value: "0"}},
 		"[^c]*-announce-ip": {{Name: "replica-announce-ip"}, {Name: "sentinel-announce-ip"}, {Name: "slave-announce-ip"}},
 		"*-read-only":       {{Name: "replica-read-only", Value: "yes"}, {Name: "slave-read-only", Value: "yes"}},
@@ -103,7 +114,7 @@ func TestGet(t *testing.T) {
 		"nothing":           nil,
 	} {
 		work := glob.Work(1 << 20)
-		if got := s.Match(pattern, &work); !slices.Equal(got, want) {
+		if got := s.Match([]string{pattern}, &work); !slices.Equal(got, want) {
 			t.Errorf("%q: got %q, want %q", pattern, got, want)
 		}
 	}

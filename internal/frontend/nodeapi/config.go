@@ -13,9 +13,9 @@ import (
 // Settings backs the CONFIG command. Errors are sent to the client with the prefix "ERR ", unless
 // they are of type resp.Error.
 type Settings interface {
-	// Match returns the settings that match a case-insensitive glob pattern, sorted by name. It
-	// subtracts the cost of matching from work.
-	Match(pattern string, work *glob.Work) []config.Setting
+	// Match returns the settings that match any of the case-insensitive glob patterns. It subtracts
+	// the cost of matching from work.
+	Match(patterns []string, work *glob.Work) []config.Setting
 	// Set changes the given settings atomically. If ctx is canceled before Set completes, the
 	// outcome is unknown.
 	Set(ctx context.Context, pairs []config.Setting) error
@@ -38,25 +38,16 @@ func configSpec() *command.Spec {
 const configGetWork = 300_000_000
 
 func configGet(c Conn, args [][]byte) resp.Value {
-	const settingWork = 100 // formatting a setting that has matched
-	work, seen := glob.Work(configGetWork), make(map[string]bool)
+	work, patterns := glob.Work(configGetWork), make([]string, len(args)-2)
+	for i := range patterns {
+		patterns[i] = string(args[i+2])
+	}
 	var pairs []resp.Value
-	for _, pattern := range args[2:] {
-		found := c.Node().Settings.Match(string(pattern), &work)
-		if work -= settingWork * glob.Work(len(found)); work <= 0 {
-			return resp.Err(resp.ErrPattern)
-		}
-		for _, p := range found {
-			name := strings.ToLower(p.Name)
-			if seen[name] {
-				continue
-			}
-			seen[name] = true
-			if strings.EqualFold(name, string(pattern)) {
-				name = string(pattern) // Redis echoes the name as the client spelled it
-			}
-			pairs = append(pairs, resp.BulkString(name), resp.BulkString(p.Value))
-		}
+	for _, p := range c.Node().Settings.Match(patterns, &work) {
+		pairs = append(pairs, resp.BulkString(p.Name), resp.BulkString(p.Value))
+	}
+	if work <= 0 {
+		return resp.Err(resp.ErrPattern)
 	}
 	return resp.Map(pairs...)
 }
