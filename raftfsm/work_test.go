@@ -110,6 +110,7 @@ func TestLimitsRollBackTheTransaction(t *testing.T) {
 		"many writes":        {append(repeat(1, fmt.Sprintf("setrange k %d x", maxOffset)), repeat(6, "bitop not k k")...), resp.ErrWork},
 		"many arguments":     {repeat(1, "mset"+strings.Repeat(" k v", 110_000)), resp.ErrWork},
 		"many reads":         {append(repeat(1, "setrange k 3000000 x"), repeat(1000, "bitcount k")...), resp.ErrWork},
+		"a long script":      {eval("eval", strings.Repeat(" ", 2<<20)), resp.ErrScriptTooLong},
 		"a script":           {eval("eval", "redis.call('incr', 'n') while true do end"), resp.ErrWork},
 		"a read-only script": {eval("eval_ro", "while true do end"), resp.ErrWork},
 		"script memory":      {eval("eval", "return ('x'):rep(7e7)"), resp.ErrScriptMemory},

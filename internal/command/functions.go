@@ -186,8 +186,8 @@ func (x *scripting) storeLibraries(tx *store.Tx, op librariesOp, errExists resp.
 }
 
 func (x *scripting) storeLibrary(tx *store.Tx, code string, replace bool, errExists resp.Template) (name string, err error) {
-	if tx.Spend(compileWork * int64(len(code))); tx.Left() < 0 {
-		return "", resp.ErrWork
+	if err := spendCompile(&tx.Meter, len(code)); err != nil {
+		return "", err
 	}
 	l, err := x.engine.Library(code)
 	if l != nil {

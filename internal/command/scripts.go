@@ -96,8 +96,17 @@ func parseShaCall(args [][]byte) (scriptCall, error) {
 	return parseScriptCall(args)
 }
 
-// compileWork is the cost of compiling one byte of a script.
-const compileWork = 100
+// spendCompile charges for compiling a script of the given size. If it returns an error, the
+// request is rolled back.
+func spendCompile(m *store.Meter, size int) error {
+	const byteWork = 100
+	if size > script.MaxSource {
+		m.Abort(resp.ErrScriptTooLong)
+	} else {
+		m.Spend(byteWork * int64(size))
+	}
+	return m.Err()
+}
 
 // cachedWork returns the cost of using compiled code of the given size. The charge limits how often
 // a request can force a node to recompile code that was evicted from the node's cache.
@@ -108,7 +117,9 @@ func (x *scripting) eval(sc *ScriptContext, c scriptCall) resp.Value {
 	sc.Spend(int64(len(c.script)))
 	text, loaded, known := lookupScript(sc.r.Scripts(), name)
 	if !known {
-		sc.Spend(compileWork * int64(len(c.script)))
+		if err := spendCompile(&sc.r.Meter, len(c.script)); err != nil {
+			return resp.Err(err)
+		}
 		text = string(c.script)
 	}
 	return x.run(sc, name, text, loaded, c)

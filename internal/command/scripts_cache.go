@@ -76,8 +76,8 @@ func (x *scripting) load(tx *store.Tx, text []byte) resp.Value {
 	if _, loaded, _ := lookupScript(tx.Scripts(), name); loaded {
 		return resp.BulkString(name)
 	}
-	if tx.Spend(compileWork * int64(len(text))); tx.Left() < 0 {
-		return resp.Err(resp.ErrWork)
+	if err := spendCompile(&tx.Meter, len(text)); err != nil {
+		return resp.Err(err)
 	}
 	if _, err := x.engine.Compile(name, string(text)); err != nil {
 		return resp.Err(err)

@@ -28,6 +28,7 @@ const (
 	ErrLibraryNoName     = Error("ERR Library name was not given")
 	ErrLibraryName       = Error("ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one character long")
 	ErrLibraryLimit      = Error("ERR Error registering functions: the top-level code of the library uses too much time or memory")
+	ErrScriptTooLong     = Error("ERR script or library is longer than 1 MiB")
 	ErrNoFunctions       = Error("ERR No functions registered")
 	ErrFunctionKeys      = Error("ERR Bad number of keys provided")
 	ErrNoFunction        = Error("ERR Function not found")

@@ -30,6 +30,9 @@ type Budget interface {
 	MemoryLeft() int64
 }
 
+// MaxSource is the maximum length of a script or library, in bytes.
+const MaxSource = lua.MaxSource
+
 // Errors returned when a script exceeds a limit. The script's effects must be rolled back.
 var (
 	ErrWork   = lua.ErrWork
