@@ -78,7 +78,7 @@ libraries: install-base install-libraries ## test the popular client and session
 	$(TEST) ./integration/clients ./integration/sessions ./store/ownerpath
 
 # Each area is a package in integration/.
-AREAS := chaos clients compat deploy durability failover membership migration operations security sessions sim standby
+AREAS := chaos clients compat deploy durability failover membership migration operations scale security sessions sim standby
 PART ?= unit builds fuzz mutants $(AREAS)
 
 test-full: $(addprefix full-,$(PART)) ## run the long tests; PART= selects some (up to 20 minutes each)
@@ -104,7 +104,7 @@ $(addprefix full-,$(AREAS)): full-%: install-base
 	$(FULL) ./integration/$*/...
 
 full-clients full-deploy full-migration full-sessions full-standby: install-libraries
-full-compat full-migration: install-oracles
+full-compat full-migration full-scale: install-oracles
 full-deploy: install-deploy
 
 install-%:
@@ -169,7 +169,7 @@ fmt: ## format the code
 	$(TOOL) golangci-lint fmt
 
 docs: ## regenerate the generated documents
-	$(GO) test -count=1 -run 'Document(Is|$$)' ./internal/config ./internal/node/... ./integration/bench/page ./integration/sessions -rewrite
+	$(GO) test -count=1 -p 1 -run 'Document(Is|$$)' ./internal/config ./internal/node/... ./integration/bench/page ./integration/scale ./integration/sessions -rewrite
 
 vuln: ## check dependencies for known vulnerabilities (queries vuln.go.dev)
 	$(TOOL) govulncheck ./...

@@ -105,7 +105,20 @@ invalid arguments. Newer behavior is compared with Redis 7.2, Redis 8 or Valkey 
 	b.WriteString(streamDifferences)
 	writeFailover(&b)
 	writeDescriptions(&b)
+	writeLargeRequests(t, &b)
 	testkit.CheckDocument(t, "reference/compatibility.md", b.String(), *rewrite)
+}
+
+// writeLargeRequests keeps the last section, which integration/scale generates.
+func writeLargeRequests(t *testing.T, b *bytes.Buffer) {
+	t.Helper()
+	const heading = "\n## Large requests\n"
+	text, err := os.ReadFile("../../docs/reference/compatibility.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(text), heading)
+	b.WriteString(heading + section)
 }
 
 // writeCommands lists the supported Redis commands and explains why the others are unsupported.
