@@ -97,10 +97,19 @@ func (n *fakeNode) Match(patterns []string, work *glob.Work) []config.Setting {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var out []config.Setting
-	for _, name := range []string{"databases", "maxclients", "timeout"} {
-		if slices.ContainsFunc(patterns, func(p string) bool { return glob.MatchFoldWithin(work, p, name) }) {
-			out = append(out, config.Setting{Name: name, Value: n.mu.settings[name]})
-		}
+	names := []string{"databases", "maxclients", "timeout"}
+	for _, pattern := range patterns {
+		names = slices.DeleteFunc(names, func(name string) bool {
+			switch {
+			case strings.EqualFold(pattern, name):
+				out = append(out, config.Setting{Name: pattern, Value: n.mu.settings[name]})
+			case glob.MatchFoldWithin(work, pattern, name):
+				out = append(out, config.Setting{Name: name, Value: n.mu.settings[name]})
+			default:
+				return false
+			}
+			return true
+		})
 	}
 	return out
 }
