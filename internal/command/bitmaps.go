@@ -164,7 +164,7 @@ func bitCount(r *store.Reader, e *store.Entry, op bitsOp) resp.Value {
 	if from == to || op.reversed() {
 		return resp.Zero
 	}
-	r.Spend((to - from) / bitsPerWork)
+	r.SpendTime((to - from) / bitsPerWork)
 	n := 0
 	for ; from < to && from%8 != 0; from++ {
 		n += int(bitAt(b, from))
@@ -227,13 +227,13 @@ func bitPos(r *store.Reader, e *store.Entry, op bitsOp) resp.Value {
 		case i%64 == 0 && i+64 <= to && binary.LittleEndian.Uint64(b[i/8:]) == none:
 			i += 64
 		case bitAt(b, i) == op.bit:
-			r.Spend((i - from) / bitsPerWork)
+			r.SpendTime((i - from) / bitsPerWork)
 			return resp.Int(i)
 		default:
 			i++
 		}
 	}
-	r.Spend((to - from) / bitsPerWork)
+	r.SpendTime((to - from) / bitsPerWork)
 	if op.noEnd && op.bit == 0 && from < to {
 		return resp.Int(to)
 	}
@@ -344,7 +344,7 @@ func combineBits(tx *store.Tx, op bitwiseOp) resp.Value {
 		}
 	}
 	for i, b := range list[1:] {
-		if tx.Spend(int64(length)); tx.Left() < 0 {
+		if tx.SpendTime(int64(length)); tx.Left() < 0 {
 			break
 		}
 		if i == len(list)-2 && op.last != nil {

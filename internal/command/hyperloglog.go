@@ -97,7 +97,7 @@ func unionOf(r *store.Reader, keys [][]byte) (*hyperloglog.Union, error) {
 		if s == nil {
 			continue
 		}
-		if r.Spend(min(sketchRunWork*int64(len(s.Bytes())), sketchWork)); r.Left() < 0 {
+		if r.SpendTime(min(sketchRunWork*int64(len(s.Bytes())), sketchWork)); r.Left() < 0 {
 			return nil, resp.ErrWork
 		}
 		if u.Add(s) != nil {

@@ -197,7 +197,8 @@ func lrem(tx *store.Tx, e *store.Entry, op indexOp) resp.Value {
 	}
 	l.DeleteFunc(from, func(item []byte) (remove, more bool) {
 		// Charge for the bytes too, because retained items may be copied.
-		tx.Spend(compareWork + int64(len(item)))
+		tx.SpendTime(compareWork)
+		tx.Spend(int64(len(item)))
 		remove = bytes.Equal(item, op.item)
 		if remove {
 			removed++
@@ -235,9 +236,9 @@ func occurrences(r *store.Reader, l *collection.List, want []byte, from end, lim
 			if examined == limit || r.Left() < 0 {
 				return
 			}
-			r.Spend(compareWork)
+			r.SpendTime(compareWork)
 			if len(item) == len(want) {
-				r.Spend(copyWork(len(item)))
+				r.SpendTime(copyWork(len(item)))
 			}
 			at := examined
 			if from == lastEnd {

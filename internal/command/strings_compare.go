@@ -99,7 +99,7 @@ func (c *comparison) holds(r *store.Reader, e *store.Entry) bool {
 // digestOf returns the 64-bit XXH3 hash of the string in e, in hex. If the work limit is exceeded,
 // it returns nil, and the command fails.
 func digestOf(r *store.Reader, e *store.Entry) []byte {
-	if r.Spend(int64(e.StringLen()) / store.HashedPerWork); r.Left() < 0 {
+	if r.SpendTime(int64(e.StringLen()) / store.HashedPerWork); r.Left() < 0 {
 		return nil
 	}
 	return fmt.Appendf(nil, "%0*x", digestDigits, xxh3.Hash(e.Value().Bytes()))
