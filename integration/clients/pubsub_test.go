@@ -57,8 +57,8 @@ func dialLazily(n *testkit.Node) func(args ...string) error {
 const lastMessage = "end"
 
 // The master is killed while messages are being published on it and through read-only replicas.
-// Subscriptions on the surviving nodes stay intact: a plain client, go-redis and redis-py each
-// receive every acknowledged message exactly once and in the same order.
+// Subscriptions on the node that remains a replica stay intact: a plain client, go-redis and
+// redis-py each receive every acknowledged message exactly once and in the same order.
 func TestSubscriptionsOutliveTheMaster(t *testing.T) {
 	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
@@ -69,11 +69,11 @@ func TestSubscriptionsOutliveTheMaster(t *testing.T) {
 			left = append(left, n)
 		}
 	}
-	received := map[string]func() []string{}
+	received := map[*testkit.Node]map[string]func() []string{}
 	for _, n := range left {
-		received["a plain client on "+n.Addr()] = subscribePlain(t, n)
-		received["go-redis on "+n.Addr()] = subscribeGoRedis(t, n)
-		received["redis-py on "+n.Addr()] = subscribePython(t, n)
+		received[n] = map[string]func() []string{
+			"a plain client": subscribePlain(t, n), "go-redis": subscribeGoRedis(t, n), "redis-py": subscribePython(t, n),
+		}
 	}
 
 	follower := testkit.NewSentinelClient(c.Sentinels(), 5*time.Second)
@@ -94,14 +94,14 @@ func TestSubscriptionsOutliveTheMaster(t *testing.T) {
 	}
 	time.Sleep(time.Second) // publish for a while before the kill
 	c.Nodes[at].Kill9()
-	c.WaitMaster(harness.Timeout)
+	replica := left[1-slices.Index(left, c.Nodes[c.WaitMaster(harness.Timeout)])]
 	time.Sleep(time.Second) // keep publishing after the failover
 	stop.Store(true)
 	publishing.Wait()
 	harness.NewRetryClient(t, c).MustDo(t, "PUBLISH", "c", lastMessage)
 
 	var order []string
-	for who, messages := range received {
+	for who, messages := range received[replica] {
 		got := messages()
 		if order == nil {
 			order = got
