@@ -175,12 +175,16 @@ func (r *Replicator) analyze(effects []command.Effect) (names map[dbKey]bool, me
 func (r *Replicator) newScratch(names map[dbKey]bool) *store.Store {
 	var sys store.System
 	r.cfg.Store.View(0, 0, func(view *store.Reader) { sys = view.System() })
+	syncing := &primacy.State{Phase: primacy.Syncing}
+	if sys.Primacy != nil { // nil while a source is being checked
+		syncing.Peer = sys.Primacy.Peer
+	}
 	scratch := store.New(r.cfg.Settings.Config().Databases)
 	scratch.Update(0, 0, func(tx *store.Tx) {
 		tx.ChangeSystem(func(own *store.System) {
 			own.Settings, own.Level, own.HashSeed = sys.Settings, sys.Level, sys.HashSeed
 		})
-		tx.SetPrimacy(&primacy.State{Phase: primacy.Syncing, Peer: sys.Primacy.Peer})
+		tx.SetPrimacy(syncing)
 		tx.SetImport(&store.Import{})
 		for name := range names {
 			if k, size := peek(r.cfg.Store, name); size > 0 {

@@ -377,7 +377,9 @@ func (r *Replicator) check(rec *rdb.Record, libraries *librarySet) error {
 	if rec.Library == nil {
 		return r.commands(rec, func(command.Effect) error { return nil })
 	}
-	if err := r.execute(r.newScratch(nil), withoutEpoch([]command.Effect{effect(0, "FUNCTION", []byte("LOAD"), rec.Library)})); err != nil {
+	scratch := r.newScratch(nil)
+	defer scratch.Close()
+	if err := r.execute(scratch, withoutEpoch([]command.Effect{effect(0, "FUNCTION", []byte("LOAD"), rec.Library)})); err != nil {
 		return unsupported("function library that fails to load: " + err.Error())
 	}
 	return libraries.add(rec.Library)
