@@ -41,7 +41,7 @@ func TestScriptLimitsAreReplicated(t *testing.T) {
 	for _, n := range c.Nodes {
 		client := testkit.MustDial(t, n.Addr())
 		testkit.Eventually(t, harness.Timeout, n.ID+" has the limits", func() error {
-			got := client.MustDo(t, "CONFIG", "GET", "script-*-limit").Map()
+			got := client.MustDo(t, "CONFIG", "GET", "*-limit").Map()
 			ms, bytes := string(got["work-limit"].Text), string(got["script-memory-limit"].Text)
 			return testkit.Check(ms == "1" && bytes == "268435456", "got %s ms and %s bytes", ms, bytes)
 		})

@@ -286,7 +286,7 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 			start := testkit.Now()
 			replies, err := dialForScripts(t, n).Pipeline(append(commands, []string{"STRLEN", "none"})...)
 			text := fmt.Sprint(replies)
-			if err != nil || strings.Count(text, string(resp.ErrWork)) != 1 ||
+			if err != nil || strings.Count(text, strings.TrimPrefix(string(resp.ErrWork), "ERR ")) != 1 ||
 				!strings.HasSuffix(text, " :0]") || strings.Contains(text, "TRYAGAIN") {
 				t.Fatalf("%s: got %s, %v", name, text, err)
 			}
