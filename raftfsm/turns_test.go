@@ -14,7 +14,7 @@ import (
 )
 
 // endlessScript runs one command, so that rig.called is invoked, and then loops until it exceeds
-// its time limit.
+// the work limit.
 const endlessScript = "redis.call('get', 'k') while true do end"
 
 // newWithShortScripts returns a master on which endlessScript exhausts an entry's work budget.

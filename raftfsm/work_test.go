@@ -93,7 +93,7 @@ func TestReadPanicRollsBackTheTransaction(t *testing.T) {
 	wantOutcomes(t, b, aborted(resp.ErrInternal), ":1\r\n")
 }
 
-// P5: a failure that Redis would not have rolls back the whole transaction, on all nodes.
+// P5: a failure that cannot occur in Redis rolls back the whole transaction, on all nodes.
 func TestLimitsRollBackTheTransaction(t *testing.T) {
 	table := dataTable(t)
 	repeat := func(n int, line string) []command.Request {
@@ -129,7 +129,7 @@ func TestLimitsRollBackTheTransaction(t *testing.T) {
 	}
 }
 
-// Errors that Redis has too do not stop a transaction, even if they look like a limit.
+// Errors that also occur in Redis do not stop a transaction, even if they look like a limit.
 func TestRedisErrorsDoNotRollBackTheTransaction(t *testing.T) {
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)

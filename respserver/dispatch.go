@@ -149,7 +149,7 @@ func (c *client) reject(e *entry, err error, muted bool) {
 }
 
 // explainRejection returns the reply to a command that was not executed. Lower layers reject with
-// READONLY whenever the log does not take a command, but a master must never send that error,
+// READONLY whenever they cannot add a command to the log, but a master must never send that error,
 // because clients would conclude that it is a replica. On other nodes, the cause of an outage is
 // appended to READONLY and MASTERDOWN, which is safe because clients match only on the prefix.
 func (c *client) explainRejection(reply resp.Value) resp.Value {

@@ -38,7 +38,7 @@ func (s *Server) WaitDrained(ctx context.Context, quiet time.Duration, seen Idle
 	})
 }
 
-// DrainReplicaClients drains the connections of clients that still take this master for a replica.
+// DrainReplicaClients drains the connections of clients that still consider this master a replica.
 // Call it after a promotion. Sentinel disconnects such clients too, and libraries that cache a
 // server's role depend on it. Connections that are still open when ctx is canceled are closed after
 // their in-flight commands.
@@ -63,7 +63,8 @@ func (s *Server) DrainReplicaClients(ctx context.Context, quiet time.Duration) {
 // A forwarding replica differs from a master only for those clients that ask for its role.
 func servesAsReplica(r *topology.Role) bool { return r.LinkUp && !r.ActsAsMaster() }
 
-// markReplicaClients covers the clients that connected while this replica knew of no master.
+// markReplicaClients sets sawReplica for the clients that connected while this replica knew of no
+// master.
 func (s *Server) markReplicaClients(all []*client) {
 	if s.cfg.Roles == nil {
 		return
@@ -75,7 +76,7 @@ func (s *Server) markReplicaClients(all []*client) {
 	}
 }
 
-// missedPromotion reports whether the client knows this node as a replica, although the node now
+// missedPromotion reports whether the client considers this node a replica, although the node now
 // reports itself as master. Redis Cluster clients are exempt, because they follow redirections.
 func (c *client) missedPromotion() bool {
 	return c.lc.sawReplica.Load() && !c.cluster && c.srv.cfg.Roles != nil &&

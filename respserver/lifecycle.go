@@ -37,7 +37,7 @@ type lifecycle struct {
 	cancel     context.CancelFunc
 	wake       chan wakeup // wakes a blocked command
 	asleep     atomic.Bool // the connection's goroutine is inside the sleep method
-	sawReplica atomic.Bool // the client knows this node as a replica; see missedPromotion
+	sawReplica atomic.Bool // the client considers this node a replica; see missedPromotion
 	sleepMu    sync.Mutex  // makes interrupting a read atomic with checking the reason to do so
 
 	// closing is true if the connection will close without running any more commands. It is owned

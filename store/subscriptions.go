@@ -171,9 +171,9 @@ func (s *Subscriptions) Count(m *Meter, k TopicKind, channel []byte) (n int64) {
 	return n
 }
 
-// CountMatching returns the number of pattern subscriptions that match a channel, and charges m.
-// It errs on the high side, and only if a pattern's name was shortened or matching takes as long as
-// it does for thousands of ordinary patterns.
+// CountMatching returns the number of pattern subscriptions that match a channel, and charges m. A
+// shortened pattern always counts as a match. If matching exhausts its budget, which suffices for
+// thousands of ordinary patterns, the result is approximate but never 0.
 func (s *Subscriptions) CountMatching(m *Meter, channel []byte) (n int64) {
 	const budget, visitWork, unitWork = 1 << 16, 12, 3
 	left := glob.Work(budget)

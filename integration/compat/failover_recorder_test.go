@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// The roles that the machines turn out to have in a failover.
+// The roles of the machines in a failover, which are known only afterward.
 const (
 	oldMaster    = "old master"
 	promoted     = "promoted replica"
@@ -225,8 +225,7 @@ func (r *failoverRecording) connect(t *testing.T, master int) {
 }
 
 // probe makes every connection that is still open receive something. Nodes whose role has changed
-// may let a transaction finish first, so it waits for their connections to close, but does not
-// insist.
+// may let a transaction finish first, so probe waits a limited time for their connections to close.
 func (r *failoverRecording) probe(t *testing.T, master *deployment.Machine) {
 	t.Helper()
 	ctx, cancel := harness.WithTimeout(t, harness.Timeout)

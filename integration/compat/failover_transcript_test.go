@@ -109,7 +109,7 @@ func compareTranscripts(redis, ours []string, crash bool) error {
 	return errors.Join(errs...)
 }
 
-// splitTranscript divides lines into those that other lacks and those that it has too.
+// splitTranscript divides lines into those that are missing from other and those that are in both.
 func splitTranscript(lines, other []string) (own, common []string) {
 	for _, line := range lines {
 		if slices.Contains(other, line) {

@@ -329,7 +329,7 @@ func TestThrottledScriptWaitsForItsClient(t *testing.T) {
 	const text = "while ARGV[1] do end return redis.call('incr', 'n')"
 	admin, client := dialForScripts(t, n), dialForScripts(t, n)
 	testkit.Eventually(t, harness.Timeout, "a call is throttled", func() error {
-		_, _ = admin.Do("EVAL", text, "0", "loop") // the time limit aborts this call
+		_, _ = admin.Do("EVAL", text, "0", "loop") // the work limit aborts this call
 		if err := client.Send("EVAL", text, "0"); err != nil {
 			return err
 		}

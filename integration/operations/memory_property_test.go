@@ -89,8 +89,8 @@ type attacker struct {
 }
 
 // P7: no sequence of commands makes a node exceed a hard limit or keeps it from restarting, however
-// high work-limit is, and the node keeps rejecting small writes only if INFO shows that memory is
-// short. The kernel measures the peak resident size, which is what a cgroup would limit.
+// high work-limit is, and the node persistently rejects small writes only if INFO shows that memory
+// is low. The kernel measures the peak resident size, which is what a cgroup would limit.
 func TestRandomCommandsStayWithinMemoryLimit(t *testing.T) {
 	t.Parallel()
 	table, err := command.Join(command.DataSpecs())

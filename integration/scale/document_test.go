@@ -23,8 +23,8 @@ var exceptions = map[string]string{
 // exemptions lists the commands that have no case, and why. A container stands for its subcommands.
 var exemptions = []struct{ commands, why string }{
 	{"import raft session standby", "Redis has no such commands."},
-	{"asking cluster readonly readwrite", "They are served only to Redis Cluster clients, which are not enabled by default."},
-	{"discard exec multi", "Every comparison in MULTI uses them or has the same limits."},
+	{"asking cluster readonly readwrite", "They are available only on the Redis Cluster port, which is disabled by default."},
+	{"discard exec multi", "The comparisons in MULTI already cover transactions."},
 	{
 		"acl|load acl|save bgsave config|rewrite debug failover monitor psync quit replconf replicaof reset save shutdown slaveof sync",
 		"They act on a node's files, role or connection, and their requests and replies do not grow.",
@@ -86,9 +86,9 @@ const (
 A [test](../testing.md#scale-comparison) grows the data and the arguments of every command, alone
 and repeated in MULTI, until Redis needs 200 ms of CPU time or the request reaches a
 [size limit](../consistency.md#command-limits). Most collections stop growing at a million elements.
-Holdfast gives the same reply with default settings, except for the following requests. Each is
-shown with a size that works, within a factor of two of the largest, and the size that Redis
-reaches. In MULTI, the size is the number of calls.
+Holdfast gives the same reply with default settings, except for the following requests. The first
+number is the largest size that works, to within a factor of two, and the second is the size that
+Redis reaches. In MULTI, the size is the number of calls.
 
 | requests | reason |
 | --- | --- |

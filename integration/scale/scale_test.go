@@ -1,4 +1,5 @@
-// Package scale_test checks that what Redis does in 200 ms works on Holdfast with default settings.
+// Package scale_test checks that requests that Redis handles in 200 ms work on Holdfast with
+// default settings.
 //
 // testdata/cases.txt has a request for every command, and describes its own format. It also records
 // how large each request must be for Redis to need 200 ms. The comparison uses the recorded sizes,

@@ -15,8 +15,8 @@ import (
 )
 
 // forbidClients acts as an application that keeps trying every node. Until the returned function is
-// called, it fails the test if a node accepts a write or serves a key. Nodes that are running
-// already may serve keys, as any replica does without a master.
+// called, it fails the test if a node accepts a write or serves a key. Nodes that were already
+// running may serve keys, as any replica does without a master.
 func (s *site) forbidClients() (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var all sync.WaitGroup

@@ -32,8 +32,8 @@ func PublishSpecs() []*Spec {
 
 // Publishes reports whether the command sends a message through the log. Subscribers are not part
 // of the replicated state, so applying the command only yields a message number. The client's node
-// replaces that number with the number of local subscribers that received the message. A script
-// gets the result of receivers instead.
+// replaces that number with the number of local subscribers that received the message. In a script,
+// the reply is the replicated count instead; see receivers.
 func (s *Spec) Publishes() bool { return s.Channels == OneChannel && s.Do.Route == RouteReplicated }
 
 type messageOp struct {

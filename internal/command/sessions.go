@@ -168,7 +168,7 @@ func checkPrefix(u *acl.User, command string, access acl.Access, scope *session.
 	return nil
 }
 
-// SessionPrefix returns the prefix that a call of SESSION was denied access to with
+// SessionPrefix returns the key prefix that caused a SESSION call to fail with
 // resp.ErrSessionPrefix.
 func (c *Call) SessionPrefix(policies session.Policies) string {
 	if p := policies.Find(string(c.Args[2])); p != nil && c.Spec.FullName() != sessionDryRunName {

@@ -11,7 +11,7 @@ import (
 )
 
 // A consumer group references an entry while it is pending or has yet to be delivered. This file
-// has the commands and trimming options of Redis 8 that take references into account.
+// implements the commands and trimming options of Redis 8 that take references into account.
 
 const (
 	referenceSyntax = "[KEEPREF | DELREF | ACKED]"
@@ -35,7 +35,7 @@ func referenceSpecs() []*Spec {
 		},
 		{
 			Name: "xnack", Arity: -7, Flags: FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "8.8.0", Newer: true, Complexity: "O(log N) for each ID",
-			Summary: "Releases pending entries from their consumers, so that any consumer can claim them at once.",
+			Summary: "Releases pending entries from their consumers, so that any consumer can claim them immediately.",
 			Syntax:  "key group <SILENT | FAIL | FATAL> " + idListSyntax + " [RETRYCOUNT count] [FORCE]",
 			Do:      Writes(parseXNack, xnack),
 		},
@@ -138,8 +138,8 @@ func (r *references) dropFirst(n int) {
 }
 
 // trimUnreferenced removes the first n unreferenced entries among the first end entries, and
-// returns how many it found. It examines the entries in windows of increasing size, so that it
-// reads few more pending entries than it has to skip.
+// returns how many it found. It examines the entries in windows of increasing size, to avoid
+// reading many more pending entries than it has to skip.
 func (r *references) trimUnreferenced(n, end int) (removed int) {
 	end = min(end, r.SearchAfter(r.delivered))
 	for from, size := 0, n; removed < n && from < end && r.tx.Left() >= 0; size *= 2 {

@@ -72,8 +72,9 @@ func (s *streamEdit) store(events ...string) {
 	}
 }
 
-// storeMetadata is like store if only the consumer groups or the state have changed. As in Redis,
-// that does not affect WATCH. If event is empty, it records a ClassGroup event.
+// storeMetadata is like store, but for a change to only the consumer groups or the stream's state.
+// As in Redis, such a change does not affect WATCH. If event is empty, it records a ClassGroup
+// event.
 func (s *streamEdit) storeMetadata(event string) {
 	if s.e == nil {
 		s.store(event)

@@ -157,7 +157,7 @@ func (i *Instance) VerifyMaster(ctx context.Context) error { return i.node.statu
 func (i *Instance) HasQuorum() bool { return i.node.raft.View().Quorum }
 
 // Alive returns nil if the node has refreshed its role within the given time and its store is not
-// deadlocked. A long script that holds the store's lock does not count as a deadlock. Alive does
+// deadlocked. A long request that holds the store's lock does not count as a deadlock. Alive does
 // not require a master.
 func (i *Instance) Alive(within time.Duration) error { return i.node.status.Alive(within) }
 

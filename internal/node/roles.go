@@ -56,8 +56,8 @@ func (n *Node) runRoles(ctx context.Context) error {
 	return n.controller.Run(ctx)
 }
 
-// drainReplicaClients disconnects the clients that know this node as a replica whenever it starts
-// to report itself as master.
+// drainReplicaClients disconnects the clients that consider this node a replica whenever the node
+// starts to report itself as master.
 func (n *Node) drainReplicaClients(ctx context.Context) error {
 	for wake.Wait(ctx, n.promoted) {
 		limited, cancel := context.WithTimeout(ctx, n.settings.Config().HandoverHold)

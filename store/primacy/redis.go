@@ -45,8 +45,8 @@ func (e Observed) apply(s *State) ([]Action, error) {
 }
 
 // keepFenced returns the actions that keep clients away from Redis after a cutover. The cluster
-// yields only to a record on Redis. A missing fence, or Sentinels that name Redis, prove nothing:
-// a restart from the original files has the same effect.
+// yields only to an epoch record on Redis. It does not yield to a missing fence or to Sentinels
+// that report Redis as the master, because a restart from the original config files causes both.
 func (s *State) keepFenced(o Source) []Action {
 	s.Resuming = false
 	other := o.Holder == HeldByOther

@@ -215,9 +215,9 @@ func (g *Guard) appliedLocked(r Request) bool {
 
 // Prepare returns nil if this node agrees to skip r or has already skipped it. The node agrees only
 // if it has never applied r and is currently paused just before r. Otherwise Prepare returns
-// ErrApplied or ErrNotPaused. If the node agrees, it starts the longest pause, so that the operator
-// can catch all nodes paused at once. If pin is true, the pause lasts until r is skipped, even
-// across restarts.
+// ErrApplied or ErrNotPaused. If the node agrees, it starts the longest pause, so that all nodes
+// can be paused at the same time. If pin is true, the pause lasts until r is skipped, even across
+// restarts.
 func (g *Guard) Prepare(r Request, pin bool) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -4,6 +4,6 @@ package crashloop
 
 import "os"
 
-// longPause makes even the first pause as long as the last, so that tests need not wait for the
+// longPause makes even the first pause last for maxPause, so that tests need not wait for the
 // backoff.
 var longPause = os.Getenv("FAULT_LONG_PAUSE") != ""

@@ -41,7 +41,7 @@ type Config struct {
 	TLS         peerconn.TLS
 	Gossip      Gossip
 	AddrLearned func() // called when this node learns its address from a connection
-	// PeerConnected receives a peer's advertised address and the address that it connected from.
+	// PeerConnected is called with a peer's advertised address and the source of its connection.
 	PeerConnected func(advertised string, from net.Addr)
 }
 

@@ -121,7 +121,7 @@ type Observe struct {
 	Snapshot    func(took time.Duration, err error)
 	Tick        func() // called after each periodic view update
 	AddrLearned func() // called when this node learns its address from a connection
-	// PeerConnected receives a peer's advertised address and the address that it connected from.
+	// PeerConnected is called with a peer's advertised address and the source of its connection.
 	PeerConnected func(advertised string, from net.Addr)
 	// MasterTime receives the cluster time (in milliseconds) that the confirmed master reported and
 	// the clock.Boot time at which the ping was sent.

@@ -1,8 +1,8 @@
 // Package notify delivers published messages and keyspace notifications
 // (redis.io/docs/manual/keyspace-notifications) from the state machine to this node's subscribers.
 // A Feed queues events and delivers them on its own goroutine, so the state machine never blocks on
-// a subscriber. A Registrar reports the subscriptions in the other direction. The package is
-// independent of connections and of the Raft log.
+// a subscriber. A Registrar reports this node's subscriber counts to the state machine. The package
+// is independent of connections and of the Raft log.
 package notify
 
 import (

@@ -66,7 +66,7 @@ func (r *Registrar) Refresh() {
 }
 
 // Wait blocks until the subscriptions made before the call are committed, or until ctx is done. It
-// does not wait for more than one failed attempt, nor at all during an outage.
+// gives up after one failed attempt, and returns immediately during an outage.
 func (r *Registrar) Wait(ctx context.Context) {
 	for target := r.cfg.Hub.Changes(); ; {
 		progress := r.progress.Next()
@@ -76,8 +76,8 @@ func (r *Registrar) Wait(ctx context.Context) {
 	}
 }
 
-// Run commits the hub's changes until ctx is canceled. Changes that are made while one operation is
-// in flight share the next.
+// Run commits the hub's changes until ctx is canceled. Changes that are made while an operation is
+// in flight are batched into the next one.
 func (r *Registrar) Run(ctx context.Context) error {
 	for wake.Wait(ctx, r.due) {
 		lost := r.cfg.Applied() >= r.index && r.cfg.Store.Subscriptions().Len(r.cfg.Process) != r.topics

@@ -125,7 +125,7 @@ func (u *Server) Status() (list []Status) {
 	streams := slices.Clone(u.mu.streams)
 	u.mu.Unlock()
 	now := clock.Mono()
-	op := u.cfg.Store.Ops() // lock-free, because a long script may hold the store's lock
+	op := u.cfg.Store.Ops() // lock-free, because a long request may hold the store's lock
 	for _, s := range streams {
 		offset, ok := s.settled()
 		if !ok {

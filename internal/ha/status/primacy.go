@@ -166,7 +166,7 @@ func (p *Primacy) fenceRemedy() string {
 func changingPrimary(c *Cluster) string {
 	switch p := c.Primacy; {
 	case p.in(primacy.Primary) && p.Resuming:
-		return fmt.Sprintf("This cluster has restarted, and serves no clients until %s confirms that it has not taken over. Without a response, service resumes in a few seconds. Run %s to follow the progress.",
+		return fmt.Sprintf("This cluster is recovering from an outage and serves no clients until %s confirms that it has not taken over. Without a response, service resumes in a few seconds. Run %s to follow the progress.",
 			p.peer(), p.command("status"))
 	case p.in(primacy.Promoting):
 		return fmt.Sprintf("WRITES REJECTED: this cluster is taking over from %s, which must first be fenced and drained.%s Run %s to follow the progress.",

@@ -274,7 +274,7 @@ func paused(c *Cluster) string {
 	}
 	ids := c.nodeIDs(func(n *Node) bool { return n.Health.Paused == request })
 	survivors := c.nodeIDs(func(n *Node) bool { return n.hasApplied(request) })
-	const retries = "A paused node retries it automatically. "
+	const retries = "Paused nodes retry the request automatically. "
 	remedy := "It was applied by " + joinNames(survivors, "and") + ", so it cannot be skipped. "
 	switch _, _, needed := c.voters(); {
 	case c.votersPast(request) >= needed:

@@ -85,7 +85,7 @@ const (
 	// pollTimeout limits the requests to one server during a poll. adminTimeout limits an action.
 	pollTimeout  = 1500 * time.Millisecond
 	adminTimeout = 5 * time.Second
-	// resumeTimeout limits how long a primary that has been down waits for its peer's response.
+	// resumeTimeout limits how long a primary waits for its peer's response after an outage.
 	resumeTimeout = 5 * time.Second
 )
 

@@ -69,8 +69,9 @@ func (m *Importer) pollRedis(ctx context.Context, s *primacy.State) *contact {
 	return c
 }
 
-// findReopened returns the servers that the cutover has fenced but that are unfenced masters now.
-// After a restart from the original files, that may be any of them, whatever the Sentinels say.
+// findReopened returns the servers that the cutover fenced but that are now unfenced masters. Any
+// server can become one by restarting from its original config file, regardless of which master the
+// Sentinels report.
 func (m *Importer) findReopened(ctx context.Context, s *primacy.State) (addrs []string) {
 	servers := serversOf(s.Peer)
 	if s.Phase != primacy.Primary || len(servers) < 2 || s.Peer.Limits&primacy.NoFence != 0 {

@@ -46,14 +46,14 @@ type storeStats struct {
 	digest uint64
 }
 
-// storeStats returns the current statistics, or the last known ones while a long script is running.
+// storeStats returns the current statistics, or the last known ones during a long request.
 func (m *Monitor) storeStats() storeStats {
 	return m.stats.Get(m.cfg.Requests, func() storeStats {
 		return storeStats{m.cfg.Store.Stats(m.cfg.FSM.Now()), m.cfg.FSM.Digest()}
 	})
 }
 
-// StoreStats returns the store's statistics. It does not wait for a long script.
+// StoreStats returns the store's statistics. It does not wait for a long request.
 func (m *Monitor) StoreStats() store.Stats { return m.storeStats().stats }
 
 // raftLines returns the Raft section of INFO. The highest apply level that this release supports is

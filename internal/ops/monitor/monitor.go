@@ -145,7 +145,7 @@ func (m *Monitor) PeerLinkUp() bool { return !m.Primacy().HasProblem() }
 var ErrStuck = errors.New("the node has stopped refreshing its cluster view")
 
 // Alive returns nil if the role was refreshed within the given time. Both masters and replicas
-// refresh it continuously. Alive blocks while the store is locked, unless a long script holds the
+// refresh it continuously. Alive blocks while the store is locked, unless a long request holds the
 // lock.
 func (m *Monitor) Alive(within time.Duration) error {
 	if m.cfg.Clock.Boot()-m.cfg.Roles.LastRefresh() > within {

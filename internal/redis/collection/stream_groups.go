@@ -36,7 +36,8 @@ type PendingEntry struct {
 	DeliveryCount int64
 }
 
-// Released is the DeliveryTime of a pending entry that has no consumer, and waits to be claimed.
+// Released is the DeliveryTime of a pending entry that has no consumer and is waiting to be
+// claimed.
 const Released = -1
 
 // IsReleased reports whether the entry has no consumer. Its Consumer must then be empty.
@@ -217,7 +218,7 @@ func (s *Stream) OwnedCount(group, consumer []byte) int {
 }
 
 // Owners iterates over the names of the consumers that have pending entries, with the number of
-// those entries. The order is unspecified. It takes O(log n) time for each.
+// those entries. The order is unspecified. It takes O(log n) time per consumer.
 func (s *Stream) Owners(group []byte) iter.Seq2[[]byte, int] {
 	return func(yield func([]byte, int) bool) {
 		var b, owner keyBuffer

@@ -18,7 +18,8 @@ type Report struct {
 	Changes  uint64  // the result of Hub.Changes as of the report
 }
 
-// changeLog records whose subscriber counts have changed. It is guarded by the hub's lock.
+// changeLog records the channels and patterns whose subscriber counts have changed. It is guarded
+// by the hub's lock.
 type changeLog struct {
 	notify  chan<- struct{} // nil unless changes are recorded
 	changed map[Count]bool  // Subscribers is 0 in the keys

@@ -304,8 +304,8 @@ func (l *streamLoader) readConsumer(name []byte, pending []delivery) {
 	l.readOwned(pending, work)
 }
 
-// readOwned reads the IDs of the current consumer's pending entries, or without a consumer those of
-// the released entries. work is the cost of a record.
+// readOwned reads the IDs of the current consumer's pending entries or, if there is no current
+// consumer, the IDs of the released entries. work is the cost of a record.
 func (l *streamLoader) readOwned(pending []delivery, work int64) {
 	for range l.count() {
 		id := l.in.rawID()

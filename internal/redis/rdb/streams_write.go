@@ -31,7 +31,8 @@ func codeFor(s *collection.Stream, preferred byte) byte {
 }
 
 // Stream writes a key that holds a stream. expireTime is 0 if the key has no TTL. Reading it
-// requires Redis 7.0 or later, which accepts the type code in a file of any version.
+// requires Redis 7.0 or later, which accepts the type code in a file of any version. A stream with
+// released entries requires Redis 8.8.
 func (f *File) Stream(key []byte, expireTime int64, s *collection.Stream) {
 	w := streamWriter{Writer: &f.w, code: codeFor(s, codeStream2), flush: func() { f.flush(flushSize) }}
 	if f.w.version >= activeTimeVersion {

@@ -24,8 +24,9 @@ const (
 		"Run 'holdfast status' for details.")
 )
 
-// ErrResuming is the error for reads and writes while a primary that has been down asks its peer.
-const ErrResuming = Error("LOADING This cluster has restarted and is checking that its peer has not taken over.")
+// ErrResuming is the error for reads and writes while a primary checks whether its peer took over
+// during an outage.
+const ErrResuming = Error("LOADING This cluster is checking whether its peer took over during an outage.")
 
 // StandbyOf returns the error for a write to a standby cluster. addr is the address of the primary
 // cluster's master.

@@ -95,8 +95,8 @@ func (u *update) plan() (ok bool) {
 		u.state.MaxDeletedID = later(u.state.MaxDeletedID, id)
 	}
 	// XSETID cannot move the last ID below a deleted ID. In Redis, it cannot reset the greatest
-	// deleted ID either. That is tolerated if only the XDEL commands of this update have set the
-	// ID, because otherwise each trim with ACKED that skips an entry would send the whole stream.
+	// deleted ID either. The resulting difference is tolerated if this update's own XDEL commands
+	// caused it. Otherwise, each trim with ACKED that skips an entry would resend the whole stream.
 	want := u.after.State()
 	return u.state == want || !want.LastID.Less(later(u.state.MaxDeletedID, want.MaxDeletedID)) &&
 		(u.before.State().MaxDeletedID.IsZero() || !want.MaxDeletedID.IsZero())

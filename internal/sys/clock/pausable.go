@@ -25,8 +25,8 @@ func (p *Pausable) Pause() {
 	}
 }
 
-// MinPause is the length below which a pause does not count once it has ended. Frequent short
-// pauses therefore do not slow the clock down.
+// MinPause is the shortest pause that delays the clock. Shorter pauses are ignored once they end,
+// so that frequent ones do not slow the clock down.
 const MinPause = 5 * time.Millisecond
 
 // Resume undoes one call to Pause.

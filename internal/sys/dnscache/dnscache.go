@@ -1,5 +1,5 @@
 // Package dnscache dials host names without waiting for DNS. It resolves names in the background
-// and keeps their last good addresses. An address can therefore be stale, so callers must
+// and keeps their last known addresses. An address can therefore be stale, so callers must
 // authenticate the other end.
 package dnscache
 
@@ -101,7 +101,8 @@ func (c *Cache) nameLocked(host string) *name {
 	return c.names[host]
 }
 
-// refresh requests a lookup unless one is pending, and returns a channel that is closed at its end.
+// refresh requests a lookup unless one is pending, and returns a channel that is closed when the
+// lookup ends.
 func (c *Cache) refresh(host string) <-chan struct{} {
 	defer wake.Notify(c.due)
 	c.mu.Lock()

@@ -96,6 +96,6 @@ func (m *mappings) releaseAll() {
 func (m *mappings) account(bytes int64) {
 	m.inUse += bytes
 	if now := offHeap.Add(bytes); now > peakOffHeap.Load() {
-		peakOffHeap.Store(now) // a concurrent update may be lost, which is off by a few pages
+		peakOffHeap.Store(now) // losing a concurrent update understates the peak by a few pages
 	}
 }

@@ -13,7 +13,7 @@ type FailoverDifference struct {
 var Failover = []FailoverDifference{
 	{
 		Redis: `^other replica, .*: closed$`, Holdfast: `^other replica, .*: [+*>][^,]*$`,
-		What: "A replica that remains a replica keeps its connections.",
+		What: "A replica that is not promoted keeps its connections.",
 		Why: "Its role does not change, and it never discards data to follow the new master. " +
 			"Closing the connections would only interrupt reads, subscriptions and forwarded commands.",
 	},
@@ -30,7 +30,7 @@ var Failover = []FailoverDifference{
 	{
 		Redis: `^event: \+(vote-for-leader|failover-state-\S+|slave-reconf-(sent|inprog)) `,
 		What:  "`+vote-for-leader`, `+failover-state-*`, `+slave-reconf-sent` and `+slave-reconf-inprog` are not published.",
-		Why:   "They report Sentinel's internal steps. One Raft election replaces all of these steps.",
+		Why:   "They report Sentinel's internal steps, which a single Raft election replaces.",
 	},
 	{
 		Holdfast: `^event: (switch-master|failover-end|selected-slave) `,
@@ -38,7 +38,7 @@ var Failover = []FailoverDifference{
 		Why:      "Some libraries subscribe to these names by mistake.",
 	},
 	{
-		What: "Every node publishes the events of the Sentinel that leads a failover, all at once after the failover. None publishes `+config-update-from`.",
+		What: "After a failover, every node publishes all the events that the leading Sentinel would have published. No node publishes `+config-update-from`.",
 		Why:  "The events are derived from the log, so a client can use the new master as soon as it receives any of them.",
 	},
 	{
