@@ -148,7 +148,7 @@ func (h *target) attackWithCommands(t *testing.T) {
 	h.client.MustDo(t, "SET", "huge", huge)
 	h.client.MustDo(t, append([]string{"RPUSH", "list"}, slices.Repeat([]string{"1"}, 2000)...)...)
 	h.expectError(t, resp.ErrRequestMemory, []string{"SORT", "list", "BY", "nosort", "GET", huge})
-	h.expectError(t, resp.ErrWork, repeatedInTransaction(1000, "BITOP", "NOT", "huge", "huge")...)
+	h.expectError(t, resp.ExecAborted(resp.ErrWork), repeatedInTransaction(1000, "BITOP", "NOT", "huge", "huge")...)
 	h.client.MustDo(t, "DEL", "huge", "list")
 }
 

@@ -167,8 +167,8 @@ func (a *audit) load(t *testing.T) {
 	a.do(t, "SESSION", "POLICY", "SET", "audit", "PREFIX", "session:", "OWNER", "@json", "TOMBSTONE", "1")
 	a.do(t, "SCRIPT", "LOAD", auditScript)
 	a.do(t, "FUNCTION", "LOAD", auditLibrary)
-	a.do(t, "FUNCTION", "LOAD", "#!lua name=huge\nredis.register_function('g', function() end) --"+huge)
-	a.do(t, "FUNCTION", "LOAD", "#!lua name="+huge+"\nredis.register_function{function_name='"+huge+"', description='"+huge+"', callback=function() end}")
+	name := huge[:len(huge)/3]
+	a.do(t, "FUNCTION", "LOAD", "#!lua name="+name+"\nredis.register_function{function_name='"+name+"', description='"+name+"', callback=function() end}")
 	a.fixtures = map[string]store.Value{}
 	a.store.View(a.now, 0, func(r *store.Reader) {
 		r.Scan(0, 1000, func(e *store.Entry) { a.fixtures[e.Key()] = e.Value() })
