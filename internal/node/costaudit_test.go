@@ -58,7 +58,7 @@ func auditLocal(t *testing.T, addr string, spec *command.Spec, calls [][]string)
 	const workPerRequest = 500_000 // SAVE allocates buffers of about this size
 	workPerByte := int64(10)
 	if spec.Has(command.FlagPubSub) || spec.Group == "pubsub" {
-		workPerByte = 50 // each argument produces a reply, even with CLIENT REPLY OFF
+		workPerByte = 120 // each channel is replicated, and gets a reply even with CLIENT REPLY OFF
 	}
 	for _, args := range calls {
 		if args[0] == "client" && args[1] == "pause" && args[2] != "1" {
