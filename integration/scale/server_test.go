@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -157,7 +158,7 @@ const endMarker = "end-of-replies"
 // exchange sends commands on a new connection and reads all replies. It uses RESP3, in which a
 // subscriber may send any command.
 func (s *server) exchange(input []byte) (r replies, err error) {
-	conn, err := net.DialTimeout("tcp", s.addr, hangTimeout) //nolint:noctx // the timeout suffices
+	conn, err := (&net.Dialer{Timeout: hangTimeout}).DialContext(context.Background(), "tcp", s.addr)
 	if err != nil {
 		return r, err
 	}
