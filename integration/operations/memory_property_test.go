@@ -108,7 +108,7 @@ func TestRandomCommandsStayWithinMemoryLimit(t *testing.T) {
 	harness.WriteExecutable(t, path, fmt.Appendf(nil, "#!/bin/sh\nulimit -d %d\nexec %q \"$@\"\n", 4*processLimit>>10, testkit.Binary(t)))
 	a.cluster = testkit.StartCluster(t, testkit.ClusterOptions{
 		Size: harness.Pick(1, 3), Path: path,
-		Args: append(harness.Pick(nil, harness.StableFlags()), "--memory-limit", strconv.Itoa(processLimit), "--work-limit", "2000"),
+		Args: append(harness.Pick(nil, harness.StableFlags()), "--memory-limit", strconv.Itoa(processLimit), "--work-limit", harness.Pick("600", "2000")),
 	})
 	harness.DoOnMaster(t, a.cluster, "ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", "-@admin", "-flushall", "-swapdb")
 	for range harness.Pick(1, 4) {
