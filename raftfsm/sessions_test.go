@@ -124,6 +124,19 @@ func TestRulesApplyWhileIndexing(t *testing.T) {
 	}
 }
 
+// A transaction has no effect if it cannot revoke sessions because the policy is still indexing.
+func TestRevocationWhileIndexingRollsBackTheTransaction(t *testing.T) {
+	l := newPolicyLog(t)
+	for i := range 3000 {
+		l.do(fmt.Sprintf(`set s:%d {"u":1}`, i))
+	}
+	l.do(webPolicy)
+	l.submit(transaction(nil, l.calls("set password new; session revoke p 1")...))
+	if got := l.nodes[0].value("password"); got != null {
+		t.Errorf("the password is %q, but the sessions were not revoked", got)
+	}
+}
+
 // A replicating or fenced cluster tracks sessions but keeps exactly the keys and TTLs of its peer.
 // After promotion, its tombstones hold and MAXAGE counts from each session's arrival.
 func TestPoliciesAreEnforcedAfterPromotion(t *testing.T) {

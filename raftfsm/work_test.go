@@ -114,6 +114,8 @@ func TestLimitsRollBackTheTransaction(t *testing.T) {
 		"a script":           {eval("eval", "redis.call('incr', 'n') while true do end"), resp.ErrWork},
 		"a read-only script": {eval("eval_ro", "while true do end"), resp.ErrWork},
 		"script memory":      {eval("eval", "return ('x'):rep(7e7)"), resp.ErrScriptMemory},
+		"name size":          {repeat(1, "xgroup create k "+strings.Repeat("g", 513)+" 0 mkstream"), resp.ErrStreamName},
+		"name size, caught":  {eval("eval", "redis.pcall('xack', 'k', ('g'):rep(513), '1-1')"), resp.ErrStreamName},
 		"value size":         {repeat(1, tooLong), resp.ErrTooBig},
 		"value size, caught": {eval("eval", fmt.Sprintf("redis.pcall('setrange', 'k', %d, 'xx')", maxOffset)), resp.ErrTooBig},
 	} {

@@ -172,7 +172,7 @@ func (c *Call) abortAtLimit(r *store.Reader, err resp.Error) {
 	switch err {
 	case resp.ErrWork: // the meter knows whether work or memory has run out
 		r.Spend(max(r.Left()+1, 0))
-	case resp.ErrFunctionsFull, resp.ErrLibraryLimit, resp.ErrTooManyUsers:
+	case resp.ErrFunctionsFull, resp.ErrLibraryLimit, resp.ErrTooManyUsers, resp.ErrStreamName:
 		r.Abort(err)
 	case resp.ErrTooBig: // the parser rejects sizes beyond Redis's own maximum
 		if c.Spec.Do.Check(c.Args) == nil {
@@ -213,7 +213,13 @@ func (c *Call) Write(tx *store.Tx, o Observer) resp.Value { return c.write(tx, o
 // WriteQueued is like Write for one command of a transaction, which may be a read. The caller must
 // have called tx.Begin, and a failure that sets tx.Err undoes everything since then.
 func (c *Call) WriteQueued(tx *store.Tx, o Observer) resp.Value {
-	return c.write(tx, o, tx.BeginNested)
+	reply := c.write(tx, o, tx.BeginNested)
+	// Otherwise a transaction could change a password but leave the user's sessions valid.
+	if reply.IsError() && resp.Error(reply.Bytes()) == resp.ErrPolicyIndexing {
+		tx.Abort(resp.ErrPolicyIndexing)
+		tx.Undo()
+	}
+	return reply
 }
 
 func (c *Call) write(tx *store.Tx, o Observer, begin func(db int)) (reply resp.Value) {

@@ -57,6 +57,7 @@ func (sc *ScriptContext) Call(args [][]byte) resp.Value {
 	}
 	if err != nil {
 		reply := resp.Err(err)
+		c.abortAtLimit(sc.r, resp.Error(reply.Bytes()))
 		sc.observer.Called(c, reply, 0)
 		return reply
 	}

@@ -43,7 +43,7 @@ func xgroupSpec() *Spec {
 func checkStreamNames(names ...[]byte) error {
 	for _, name := range names {
 		if len(name) > collection.MaxStreamName {
-			return resp.StreamNameTooLong(collection.MaxStreamName)
+			return resp.ErrStreamName
 		}
 	}
 	return nil

@@ -1,9 +1,6 @@
 package resp
 
-import (
-	"strconv"
-	"strings"
-)
+import "strings"
 
 // Errors of the stream commands. The texts match Redis exactly.
 const (
@@ -42,6 +39,10 @@ const (
 	ErrNoIDs               = Error("ERR syntax error, expected IDS keyword")
 )
 
+// ErrStreamName is returned for a name longer than collection.MaxStreamName, a limit that Redis
+// does not have.
+const ErrStreamName = Error("ERR the name of a consumer group or consumer must not exceed 512 bytes")
+
 // GroupOption returns the error for an option of XREADGROUP that was passed to XREAD.
 func GroupOption(option string) Error {
 	return Error("ERR The " + option + " option is only supported by XREADGROUP. You called XREAD instead.")
@@ -77,10 +78,4 @@ func NoGroupToRead(key, group []byte) Error {
 // NoGroup returns the error for a stream that lacks a consumer group. Both names are redacted.
 func NoGroup(key, group []byte) Error {
 	return Error("NOGROUP No such consumer group " + quoted(Redact(group)) + " for key name " + quoted(Redact(key)))
-}
-
-// StreamNameTooLong returns the error for the name of a consumer group or consumer that exceeds the
-// given limit in bytes. Redis has no such limit.
-func StreamNameTooLong(limit int) Error {
-	return Error("ERR the name of a consumer group or consumer must not exceed " + strconv.Itoa(limit) + " bytes")
 }
