@@ -50,6 +50,20 @@ func (r *waitRig) repeated(times int, commands string) (list []command.Request) 
 	return list
 }
 
+// A consumer with many pending entries can be deleted when little memory is free, because the
+// command cannot be split. It stays within the budget even if it must copy the stream's blocks.
+func TestConsumerCanBeDeletedWithLittleMemory(t *testing.T) {
+	r := newMemoryRig(t)
+	r.submit(transaction(nil, r.repeated(15_000, "XADD x * f v")...))
+	r.submit(r.repeated(1, "XGROUP CREATE x g 0; XREADGROUP GROUP g c STREAMS x >")...)
+	r.leaveMemory(0)
+	defer r.store.Freeze().Release()
+	cost := testkit.Measure(func() { wantOutcomes(t, r.submit(r.repeated(1, "XGROUP DELCONSUMER x g c")...), ":15000\r\n") })
+	if cost.Bytes > requestMemory {
+		t.Errorf("the command allocated %d bytes", cost.Bytes)
+	}
+}
+
 // P6, P7: a request that would keep more than its share of the free memory is rolled back on every
 // node, whatever their own budgets are. Garbage and CPU time do not count.
 func TestRequestsStayWithinTheMastersMemoryBudget(t *testing.T) {
