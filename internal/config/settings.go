@@ -59,13 +59,16 @@ func (s *Settings) OnSubmit(fn Submit) {
 	s.mu.submit = fn
 }
 
-// Get returns the directive with the given case-insensitive name, if there is one. It includes
-// foreign directives and returns secrets as empty strings.
-func (s *Settings) Get(name string) []Setting { return s.Match([]string{name}, new(glob.Work)) }
+// Get returns the directives that match a case-insensitive name or a short glob pattern. It
+// includes foreign directives and returns secrets as empty strings.
+func (s *Settings) Get(pattern string) []Setting {
+	work := glob.Work(1 << 20)
+	return s.Match([]string{pattern}, &work)
+}
 
-// Match is like Get, but for glob patterns. It returns each directive once. If a pattern is the
-// directive's exact name, the result uses the pattern's spelling. Match subtracts the cost of
-// matching from work; once work is exhausted, only exact names match.
+// Match is like Get, but for several patterns. It returns each directive once, spelled like the
+// pattern if that is its name. It subtracts the cost of matching from work; once that is used up,
+// only names match.
 func (s *Settings) Match(patterns []string, work *glob.Work) (found []Setting) {
 	c, items := s.Config(), allItems()
 	seen := make([]bool, len(items))
