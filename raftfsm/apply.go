@@ -26,13 +26,18 @@ type applier struct {
 	work   int64              // work used by the current entry so far
 	budget int64              // value of work at which the current operation, or the requests, must end
 	memory store.MemoryBudget // of the current entry
-	// inlineReplies is the memory of the replies to the entry's inline reads, which share one limit.
+	// inlineReplies is the memory of the replies to the entry's inline reads, which share one
+	// limit.
 	inlineReplies int64
 	counts        struct{ commands, reads, expired, expiredFields, evicted uint64 }
 	ended         []endedWait  // waiters released by the current unit; reused
 	laps          latency.Laps // measures command latency for entries that this node proposed
 
 	tracker *changeTracker // nil except in a Replay
+	busy    struct {
+		Busy
+		begun bool // for the current entry
+	}
 
 	// cb holds the store callbacks, their arguments and their result. The callbacks are created
 	// once so that executing a command does not allocate a closure.
@@ -50,6 +55,10 @@ type applier struct {
 func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic func(c *command.Call)) *applier {
 	a := &applier{store: st, lookup: lookup, onPanic: onPanic, onCall: func(*command.Call, resp.Value, int64) {}}
 	a.cb.update = func(tx *store.Tx) {
+		if !a.busy.begun {
+			a.busy.begun = true
+			a.busy.Begin()
+		}
 		if a.tracker != nil {
 			a.tracker.amendments = nil
 		}
@@ -94,13 +103,21 @@ func (a *applier) Denied(c *command.Call, why acl.Denial, object []byte) {
 }
 
 // maxEntryWork is an entry's work budget, enough for about 16,000 keys or one large value. Once it
-// is spent, the entry's remaining requests are deferred. This rarely happens. Each of the node's own
-// operations has a separate budget of the same size, so they cannot starve the requests.
+// is spent, the entry's remaining requests are deferred. This rarely happens. Each of the node's
+// own operations has a separate budget of the same size, so they cannot starve the requests.
 const maxEntryWork = 16 << 20
 
 // begin resets the applier for a new entry, whose level must not exceed Level.
 func (a *applier) begin(h *entryHeader) {
 	a.level, a.work, a.budget, a.memory, a.inlineReplies = int(h.level), 0, maxEntryWork, h.memory, 0
+}
+
+// end must be called after an entry's last unit.
+func (a *applier) end() {
+	if a.busy.begun {
+		a.busy.begun = false
+		a.busy.End()
+	}
 }
 
 // exhausted reports whether the entry has used up its work budget. The result is the same on all

@@ -63,8 +63,9 @@ type Waits interface {
 }
 
 // Busy is told when the FSM executes requests that may hold the store's lock for as long as
-// work-limit allows: those of a log entry, or an expensive read. The two may overlap, so its
-// methods must be safe for concurrent use.
+// work-limit allows: those of a log entry, or an expensive read. Begin is called only once the lock
+// has been acquired, so a deadlock does not look like a long request. The methods must be safe for
+// concurrent use.
 type Busy interface {
 	Begin()
 	End()
@@ -158,6 +159,7 @@ func New(cfg Config) *FSM {
 		decoder:   newEntryDecoder(cfg.Lookup),
 	}
 	f.applier = newApplier(cfg.Store, cfg.Lookup, f.panicked)
+	f.applier.busy.Busy = cfg.Busy
 	if cfg.Called != nil {
 		f.applier.onCall = f.called
 	}
@@ -208,9 +210,8 @@ func (f *FSM) Apply(l *raft.Log) any {
 	f.applying.Store(l.Index)
 	u := Update{Index: l.Index, Term: l.Term}
 	f.applier.begin(&head)
-	f.cfg.Busy.Begin()
 	f.run(&head, units, p, &u)
-	f.cfg.Busy.End()
+	f.applier.end()
 	f.decoder.release()
 	f.checkpoint(f.applied.index.Load(), l.Index)
 	f.time.applied(f.timestamp)
@@ -458,9 +459,11 @@ func (f *FSM) View(db int, fn func(r *store.Reader)) []store.ExpiredKey {
 	}
 	f.reads.expensive.Lock()
 	defer f.reads.expensive.Unlock()
-	f.cfg.Busy.Begin()
-	defer f.cfg.Busy.End()
-	return f.cfg.Store.View(f.time.now(), db, fn)
+	return f.cfg.Store.View(f.time.now(), db, func(r *store.Reader) {
+		f.cfg.Busy.Begin()
+		defer f.cfg.Busy.End()
+		fn(r)
+	})
 }
 
 // ViewFrozen calls fn with a view returned by Freeze. Calls are serialized, because each may build

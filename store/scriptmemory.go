@@ -2,8 +2,8 @@ package store
 
 // This file tracks the memory that is retained for the changes of a script or transaction until it
 // finishes: new values, undo records, journal records and events. Old values are not counted,
-// because they were already in memory, and neither is the log of in-place changes, which has a fixed
-// maximum size of about 1 MiB. Like the work charged, the total is the same on every node.
+// because they were already in memory, and neither is the log of in-place changes, which has a
+// fixed maximum size of about 1 MiB. Like the work charged, the total is the same on every node.
 
 // Nominal sizes in bytes. They allow for the spare capacity of the slices that hold the records.
 const (

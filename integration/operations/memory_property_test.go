@@ -34,9 +34,9 @@ const (
 	attackTimeout = 3 * time.Minute
 )
 
-// In the commands below, {i} stands for the number of the repetition, {u} for a number that is never
-// used again, {long} for 512 bytes, {8k} for 8,000 bytes, {1m} for 1 MiB and {any} for a random
-// number of bytes. A word that ends in *n is repeated n times.
+// In the commands below, {i} stands for the number of the repetition, {u} for a number that is
+// never used again, {long} for 512 bytes, {8k} for 8,000 bytes, {1m} for 1 MiB and {any} for a
+// random number of bytes. A word that ends in *n is repeated n times.
 
 // fixtures create the keys that the attacks use. Database 1 holds only a key with a long name.
 var fixtures = []string{

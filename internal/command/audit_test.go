@@ -30,8 +30,8 @@ import (
 const (
 	auditMany     = 500  // number of copies of a repeatable argument; Lua's unpack allows 8,000
 	auditElements = 5000 // number of elements in a huge collection
-	// A call is repeated within a transaction or script until it has been charged auditWork, so that
-	// a small omission adds up to more than the audit's tolerance.
+	// A call is repeated within a transaction or script until it has been charged auditWork, so
+	// that a small omission adds up to more than the audit's tolerance.
 	auditWork              = 50_000
 	minRepeats, maxRepeats = 2, 200
 

@@ -115,8 +115,8 @@ func (sc *ScriptContext) isCurrentImport(version []byte) bool {
 }
 
 // effectsWork is the work that the effects of one operation may do beyond work-limit, and the
-// bytes that they may keep beyond the request's share. It ensures that the steps of a full sync fit,
-// however low those limits are.
+// bytes that they may keep beyond the request's share. It ensures that the steps of a full sync
+// fit, however low those limits are.
 const effectsWork = 200 * store.WorkPerMilli
 
 // applyEffects applies encoded effects. If one fails, all are undone. Effects that exceed the limit

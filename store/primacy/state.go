@@ -57,8 +57,8 @@ type State struct {
 	Forced    bool // this cluster claimed Epoch without draining the peer
 	// Unreplicated is set if this cluster may hold acknowledged writes that exist nowhere else.
 	Unreplicated bool
-	// Resuming is set while a Primary checks whether its peer took over during an outage. The cluster
-	// serves no clients in the meantime.
+	// Resuming is set while a Primary checks whether its peer took over during an outage. The
+	// cluster serves no clients in the meantime.
 	Resuming bool
 	// Mark is the position in this cluster's history at which it took over after draining the peer.
 	// If the peer becomes the standby, it needs only the changes after that position.

@@ -78,8 +78,8 @@ const (
 	// fullPercent is the percentage of the limit above which the node is low on memory. The rest is
 	// headroom for garbage and for allocations that are not measured until the next GC cycle.
 	fullPercent = 75
-	// reservePercent is how much further the dataset may grow, as a percentage of the limit, through
-	// the commands that are allowed when memory is low. It lets consumers drain a stream.
+	// reservePercent is how much further the dataset may grow, as a percentage of the limit,
+	// through the commands that are allowed when memory is low. It lets consumers drain a stream.
 	reservePercent = 5
 	// overcountPercent is how much of the heap, as a percentage of the limit, may be unaccounted
 	// for by the dataset before a node that seems low on memory forces a GC to make sure.

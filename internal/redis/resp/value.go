@@ -169,8 +169,8 @@ func Bulk(b []byte) Value {
 	return Value{kind: KindBulk, str: b}
 }
 
-// BulkString returns s as a bulk string. It does not copy s, so a name of any length can be returned
-// for free.
+// BulkString returns s as a bulk string. It does not copy s, so a name of any length can be
+// returned for free.
 func BulkString(s string) Value {
 	if s == "" {
 		return Value{kind: KindBulk, str: []byte{}}
