@@ -26,12 +26,9 @@ type applier struct {
 	work   int64              // work used by the current entry so far
 	budget int64              // value of work at which the current operation, or the requests, must end
 	memory store.MemoryBudget // of the current entry
-	// inlineReplies is the memory of the replies to the entry's inline reads, which share one
-	// limit.
-	inlineReplies int64
-	counts        struct{ commands, reads, expired, expiredFields, evicted uint64 }
-	ended         []endedWait  // waiters released by the current unit; reused
-	laps          latency.Laps // measures command latency for entries that this node proposed
+	counts struct{ commands, reads, expired, expiredFields, evicted uint64 }
+	ended  []endedWait  // waiters released by the current unit; reused
+	laps   latency.Laps // measures command latency for entries that this node proposed
 
 	tracker *changeTracker // nil except in a Replay
 	busy    struct {
@@ -66,11 +63,7 @@ func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic
 		a.cb.reply = a.runUnit(tx, a.cb.unit)
 		a.work += tx.Work()
 	}
-	a.cb.view = func(r *store.Reader) {
-		r.Memory.KeepReply(a.inlineReplies, false)
-		a.cb.reply = a.cb.read.Read(r, a)
-		a.inlineReplies = r.Memory.Replies()
-	}
+	a.cb.view = func(r *store.Reader) { a.cb.reply = a.cb.read.Read(r, a) }
 	a.cb.prefetch = func(r *store.Reader) { r.Prefetch(a.cb.keys) }
 	return a
 }
@@ -109,7 +102,7 @@ const maxEntryWork = 16 << 20
 
 // begin resets the applier for a new entry, whose level must not exceed Level.
 func (a *applier) begin(h *entryHeader) {
-	a.level, a.work, a.budget, a.memory, a.inlineReplies = int(h.level), 0, maxEntryWork, h.memory, 0
+	a.level, a.work, a.budget, a.memory = int(h.level), 0, maxEntryWork, h.memory
 }
 
 // end must be called after an entry's last unit.

@@ -116,14 +116,19 @@ func TestPipelineRepliesAreBounded(t *testing.T) {
 	r := newMemoryRig(t)
 	r.submit(r.repeated(1, "SETRANGE big 1000000 x; SETRANGE small 8000 x")...)
 	r.leaveMemory(1 << 30)
-	for commands, want := range map[string]resp.Error{
-		"SET k 1; MGET" + strings.Repeat(" small", 20): resp.ErrRequestMemory,
-		"SETRANGE big 0 #; GET big":                    resp.ErrDeferred,
-	} {
-		b := r.submit(r.repeated(100, commands)...)
-		if last := b.Requests[len(b.Requests)-1].Reply; string(last.Bytes()) != string(want) {
-			t.Errorf("%.40s: the last reply is %.80q, want %q", commands, wire(last), want)
+	b := r.submit(r.repeated(100, "SETRANGE big 0 #; GET big")...)
+	if last := b.Requests[len(b.Requests)-1].Reply; string(last.Bytes()) != string(resp.ErrDeferred) {
+		t.Errorf("the last reply is %.80q", wire(last))
+	}
+	// Inline reads are spread over several entries, and none fails because of the others.
+	before := r.fsm.Applied()
+	for _, q := range r.submit(r.repeated(100, "SET k 1; MGET"+strings.Repeat(" small", 20))...).Requests {
+		if q.Reply.IsError() {
+			t.Fatalf("%s replied %q", q.Spec.Name, wire(q.Reply))
 		}
+	}
+	if entries := r.fsm.Applied() - before; entries < 2 {
+		t.Errorf("%d entry held 16 MB of replies", entries)
 	}
 }
 

@@ -109,7 +109,7 @@ func prefix(t part, space int, force bool) (head part, size int) {
 		limit = min(limit, t.limit)
 	}
 	for i := t.from; i < t.to; i++ {
-		n := unitSize(&t.batch.Requests[i])
+		n := packedSize(&t.batch.Requests[i])
 		forced := force && i == t.from
 		if !forced && (size+n > space || i-t.from >= limit) {
 			t.to = i
@@ -120,12 +120,25 @@ func prefix(t part, space int, force bool) (head part, size int) {
 	return t, size
 }
 
-// measure returns the total encoded size of the requests in t and the size of the largest one.
+// inlineArgBytes is the space that each further argument of an inline read takes up in an entry.
+// Each argument may add a copy of a small value to the reply, so an entry must not have too many.
+const inlineArgBytes = maxBytes / maxRequests
+
+// packedSize returns the space that r takes up in an entry. Inline reads are not encoded, but they
+// count in order to bound the memory of their replies.
+func packedSize(r *command.Request) int {
+	if size := unitSize(r); size > 0 {
+		return size
+	}
+	return inlineArgBytes * max(len(r.Args)-2, 0)
+}
+
+// measure returns the total packed size of the requests in t and the size of the largest one.
 // If it finds an expensive request, it lowers t.limit so that the entry ends with that request.
 func (t *part) measure() (sum, largest int) {
 	for i := t.from; i < t.to; i++ {
 		r := &t.batch.Requests[i]
-		n := unitSize(r)
+		n := packedSize(r)
 		sum, largest = sum+n, max(largest, n)
 		if r.Heavy() && (t.limit == 0 || i-t.from < t.limit) {
 			t.limit = i - t.from + 1
