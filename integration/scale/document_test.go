@@ -88,7 +88,8 @@ and repeated in MULTI, until Redis needs 200 ms of CPU time or the request reach
 [size limit](../consistency.md#command-limits). Most collections stop growing at a million elements.
 Holdfast gives the same reply with default settings, except for the following requests. The first
 number is the largest size that works, to within a factor of two, and the second is the size that
-Redis reaches. In MULTI, the size is the number of calls.
+Redis reaches. In MULTI, the size is the number of calls. On a node with less than about 4 GiB of
+free memory, a large request may reach its memory limit first.
 
 | requests | reason |
 | --- | --- |

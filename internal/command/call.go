@@ -178,6 +178,7 @@ func (c *Call) abortAtLimit(r *store.Reader, err resp.Error) {
 		if c.Spec.Do.Check(c.Args) == nil {
 			r.Abort(err)
 		}
+	default:
 	}
 }
 

@@ -19,6 +19,9 @@ const (
 	valueWork  = 200  // building the reply for an element, including its memory
 )
 
+// batchBytes is the temporary memory for each change in a batch.
+const batchBytes = 64
+
 // fewChanges is the largest number of changes that are charged as if they were made one at a time.
 const fewChanges = 32
 
@@ -27,8 +30,20 @@ func spendChanges(tx *store.Tx, e *store.Entry, n int) {
 	if n <= fewChanges && e != nil && e.Len() > blockElements {
 		tx.SpendChanges(n)
 	} else {
-		tx.Spend(batchWork(e, n))
+		spendOnBatch(tx, e, n, batchWork(e, n))
 	}
+}
+
+// spendOnBatch charges the given work for n changes to the collection in e, which may be nil. The
+// allocations are bounded by a multiple of the collection's size, so the remaining work counts only
+// as time. This keeps large deletions working when memory is low.
+func spendOnBatch(tx *store.Tx, e *store.Entry, n int, work int64) {
+	allocating := work
+	if e != nil {
+		allocating = min(work, 3*e.Size()+batchBytes*int64(n))
+	}
+	tx.Spend(allocating)
+	tx.SpendTime(work - allocating)
 }
 
 // batchWork returns the cost of making n changes in one batch to the collection in e, or to a new

@@ -71,7 +71,7 @@ func withoutAt(tx *store.Tx, e *store.Entry, positions []int) collection.Set {
 		}
 		return s
 	}
-	tx.Spend(rebuildWork)
+	spendOnBatch(tx, e, len(removed), rebuildWork)
 	rest, i := tx.Reader.Set(nil), 0
 	rest.Fill(func(yield func([]byte) bool) {
 		for member := range s.All() {

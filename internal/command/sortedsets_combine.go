@@ -290,8 +290,9 @@ func intersect(r *store.Reader, in []source, a aggregate) []collection.Member {
 	return common
 }
 
-// probeWork returns the cost of looking up a member of the first input in the others.
-func probeWork(m collection.Member, in []source) int64 {
+// spendOnProbe charges for looking up a member of the first input in the others, and for keeping
+// it.
+func spendOnProbe(r *store.Reader, m collection.Member, in []source) {
 	work := int64(readWork + len(m.Name)*len(in))
 	for i := range in[1:] {
 		if in[0].plain != nil && in[i+1].plain != nil { // all sets have the same order
@@ -300,7 +301,9 @@ func probeWork(m collection.Member, in []source) int64 {
 			work += searchWork
 		}
 	}
-	return max(work, valueWork)
+	allocating := int64(valueWork + len(m.Name)*len(in))
+	r.Spend(allocating)
+	r.SpendTime(max(work-allocating, 0))
 }
 
 // eachCommon calls fn for each member that is in all inputs, until fn returns false. It sorts the
@@ -308,7 +311,7 @@ func probeWork(m collection.Member, in []source) int64 {
 func eachCommon(r *store.Reader, in []source, fn func(m collection.Member) bool) {
 	smallestFirst(in)
 	for m := range in[0].all() {
-		if r.Spend(probeWork(m, in)); r.Left() < 0 {
+		if spendOnProbe(r, m, in); r.Left() < 0 {
 			return
 		}
 		missing := func(s source) bool {
@@ -324,7 +327,7 @@ func eachCommon(r *store.Reader, in []source, fn func(m collection.Member) bool)
 func subtract(r *store.Reader, in []source, _ aggregate) []collection.Member {
 	var left []collection.Member
 	for m := range in[0].all() {
-		if r.Spend(probeWork(m, in)); r.Left() < 0 {
+		if spendOnProbe(r, m, in); r.Left() < 0 {
 			return nil
 		}
 		has := func(s source) bool {

@@ -170,10 +170,8 @@ func createConsumer(s *streamEdit, op *groupOp) resp.Value {
 
 func deleteConsumer(s *streamEdit, op *groupOp) resp.Value {
 	pending := s.OwnedCount(op.group.Name, op.consumer)
-	// The allocations are bounded by a multiple of the stream's size. The remaining work is only time.
-	allocating := min(pending, int(3*s.e.Size()/store.ChangeWork))
-	s.tx.SpendTime(store.ChangeWork * int64(pending-allocating))
-	if s.tx.SpendChanges(4 + allocating); s.tx.Left() < 0 {
+	s.tx.SpendChanges(4)
+	if spendOnBatch(s.tx, s.e, 0, store.ChangeWork*int64(pending)); s.tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
 	if s.DeleteConsumer(op.group.Name, op.consumer) {
