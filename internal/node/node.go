@@ -129,34 +129,7 @@ func (n *Node) run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	inner := newGroup(context.WithoutCancel(ctx), stop)
-	inner.start("raft", n.raft.Run)
-	inner.start("dns", n.peerNames.Run)
-	inner.start("fatal requests", n.crashLoop.Run)
-	inner.start("proposer", n.proposer.Run)
-	inner.start("messages", n.messages.Run)
-	inner.start("subscriptions", n.registrar.Run)
-	inner.start("ticks", func(ctx context.Context) error { return n.proposer.RunTicks(ctx, n.tickDue) })
-	inner.start("establish", n.controller.RunEstablisher)
-	inner.start("roles", n.runRoles)
-	inner.start("promotions", n.drainReplicaClients)
-	inner.start("member sync", n.memberSync.Run)
-	inner.start("waiters", n.reapWaiters)
-	inner.start("users", n.users.Run)
-	inner.start("scripts", n.precompileScripts)
-	inner.start("imports", n.importer.Run)
-	if n.backups != nil {
-		inner.start("backups", n.backups.Run)
-	}
-	inner.start("advertiser", n.advertiser.Run)
-	inner.start("events", func(ctx context.Context) error { return n.events.Run(ctx, n.discovery) })
-	inner.start("status", n.status.Run)
-	inner.start("wall clocks", func(ctx context.Context) error { return n.wallClocks.Run(ctx, n.roles.IsMaster) })
-	inner.start("audit", n.digests.Run)
-	inner.start("memory", n.memory.Run)
-	inner.start("stopping", n.stopper.wait)
-	for port, k := range n.certs.All() {
-		inner.start(port+" port certificates", k.Run)
-	}
+	n.startComponents(inner)
 	outer := newGroup(context.WithoutCancel(ctx), stop)
 	for _, l := range n.servedListeners() {
 		outer.start(l.name, func(ctx context.Context) error { return l.serve(ctx, l.Listener) })
@@ -172,4 +145,36 @@ func (n *Node) run(ctx context.Context) error {
 	n.handovers.Close()
 	n.relay.Close()
 	return errors.Join(err, inner.wait())
+}
+
+// startComponents starts every long-lived goroutine except the listeners.
+func (n *Node) startComponents(g *group) {
+	g.start("raft", n.raft.Run)
+	g.start("dns", n.peerNames.Run)
+	g.start("fatal requests", n.crashLoop.Run)
+	g.start("proposer", n.proposer.Run)
+	g.start("messages", n.messages.Run)
+	g.start("subscriptions", n.registrar.Run)
+	g.start("ticks", func(ctx context.Context) error { return n.proposer.RunTicks(ctx, n.tickDue) })
+	g.start("establish", n.controller.RunEstablisher)
+	g.start("roles", n.runRoles)
+	g.start("promotions", n.drainReplicaClients)
+	g.start("member sync", n.memberSync.Run)
+	g.start("waiters", n.reapWaiters)
+	g.start("users", n.users.Run)
+	g.start("scripts", n.precompileScripts)
+	g.start("imports", n.importer.Run)
+	if n.backups != nil {
+		g.start("backups", n.backups.Run)
+	}
+	g.start("advertiser", n.advertiser.Run)
+	g.start("events", func(ctx context.Context) error { return n.events.Run(ctx, n.discovery) })
+	g.start("status", n.status.Run)
+	g.start("wall clocks", func(ctx context.Context) error { return n.wallClocks.Run(ctx, n.roles.IsMaster) })
+	g.start("audit", n.digests.Run)
+	g.start("memory", n.memory.Run)
+	g.start("stopping", n.stopper.wait)
+	for port, k := range n.certs.All() {
+		g.start(port+" port certificates", k.Run)
+	}
 }
