@@ -291,7 +291,7 @@ func (a *applier) tick(tx *store.Tx, keys []store.ExpiredKey) {
 }
 
 // mayRemove reports whether a tick or eviction has work left for another key. The master proposes
-// the keys that remain again.
+// the remaining keys again.
 func (a *applier) mayRemove(tx *store.Tx) bool { return a.work+tx.Work() <= a.budget && tx.Left() >= 0 }
 
 func (a *applier) evict(tx *store.Tx, keys []store.EvictedKey) {

@@ -62,7 +62,7 @@ type Waits interface {
 	Lost()
 }
 
-// Busy is told when the FSM executes requests that may hold the store's lock for as long as
+// Busy is notified when the FSM executes requests that may hold the store's lock for as long as
 // work-limit allows: those of a log entry, or an expensive read. Begin is called only once the lock
 // has been acquired, so a deadlock does not look like a long request. The methods must be safe for
 // concurrent use.

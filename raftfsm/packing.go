@@ -121,7 +121,8 @@ func prefix(t part, space int, force bool) (head part, size int) {
 }
 
 // inlineArgBytes is the space that each further argument of an inline read takes up in an entry.
-// Each argument may add a copy of a small value to the reply, so an entry must not have too many.
+// Each argument may add a copy of a small value to the reply, so their number per entry must be
+// limited.
 const inlineArgBytes = maxBytes / maxRequests
 
 // packedSize returns the space that r takes up in an entry. Inline reads are not encoded, but they

@@ -6,9 +6,10 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// MemoryBudget is what memory-limit leaves for the dataset and for requests, in bytes. Reads use
-// the budget of their node, and log entries carry the master's, so that all nodes apply them alike.
-// The zero MemoryBudget means that there is no memory-limit. See docs/adr/0072-request-memory.md.
+// MemoryBudget is the memory available under memory-limit for the dataset and for requests, in
+// bytes. Reads use the budget of their node, and log entries carry the master's, so that all nodes
+// reach the same result. The zero MemoryBudget means that there is no memory-limit. See
+// docs/adr/0072-request-memory.md.
 type MemoryBudget struct {
 	// Capacity is the size of the dataset at which the process would reach memory-limit.
 	Capacity int64
@@ -50,7 +51,7 @@ type RequestMemory struct {
 	maxData int64 // see MemoryBudget.MaxData
 }
 
-// forRequest returns the limits of a request that finds a dataset of the given size.
+// forRequest returns the limits of a request that starts when the dataset has the given size.
 func (b MemoryBudget) forRequest(r *Reader, used int64) RequestMemory {
 	if b == (MemoryBudget{}) {
 		return RequestMemory{r: r, limit: defaultRequestMemory, maxData: math.MaxInt64}
@@ -79,8 +80,8 @@ func (m *RequestMemory) KeepReply(bytes int64, shared bool) {
 	}
 }
 
-// BeginCommand limits the allocations of a command to the memory that the request has not kept so
-// far. The Meter enforces that limit until the next call of BeginCommand or EndCommand.
+// BeginCommand limits the allocations of a command to the unused part of the request's limit. The
+// Meter enforces that limit until the next call of BeginCommand or EndCommand.
 func (m *RequestMemory) BeginCommand() {
 	left := m.limit - m.replies
 	if m.r.tx != nil {

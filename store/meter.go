@@ -53,7 +53,7 @@ func (m *Meter) Work() int64 { return min(m.work, m.limit) }
 // Extend raises the request's limit by the given amount of work.
 func (m *Meter) Extend(work int64) { m.limit += work }
 
-// Abort stops the request because of a failure that Redis would not have, such as a limit other
+// Abort stops the request because of a failure that cannot occur in Redis, such as a limit other
 // than work-limit. Left is negative from then on. Only the first reason is kept.
 func (m *Meter) Abort(reason error) {
 	m.aborted, m.limit = cmp.Or(m.aborted, reason), m.Work()

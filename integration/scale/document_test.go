@@ -89,7 +89,7 @@ and repeated in MULTI, until Redis needs 200 ms of CPU time or the request reach
 Holdfast gives the same reply with default settings, except for the following requests. The first
 number is the largest size that works, to within a factor of two, and the second is the size that
 Redis reaches. In MULTI, the size is the number of calls. On a node with less than about 4 GiB of
-free memory, a large request may reach its memory limit first.
+free memory, a large request may exceed its memory limit at a smaller size.
 
 | requests | reason |
 | --- | --- |

@@ -166,8 +166,8 @@ func (c *Call) apply(tx *store.Tx, o Observer) resp.Value {
 	return reply
 }
 
-// abortAtLimit aborts the request if a handler's error is one that Redis may not have returned. The
-// transaction or script was written for Redis, and does not expect such an error.
+// abortAtLimit aborts the request if a handler's error reports a limit that Redis does not have. A
+// transaction or script that was written for Redis does not expect such an error.
 func (c *Call) abortAtLimit(r *store.Reader, err resp.Error) {
 	switch err {
 	case resp.ErrWork: // the meter knows whether work or memory has run out

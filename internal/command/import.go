@@ -114,9 +114,9 @@ func (sc *ScriptContext) isCurrentImport(version []byte) bool {
 	return sc.r.Primacy().Replicating() && string(version) == strconv.FormatUint(sc.r.Import().Version, 10)
 }
 
-// effectsWork is the work that the effects of one operation may do beyond work-limit, and the
-// bytes that they may keep beyond the request's share. It ensures that the steps of a full sync
-// fit, however low those limits are.
+// effectsWork is the extra allowance for the effects of one operation: in work units beyond
+// work-limit, and in bytes beyond the request's memory limit. It ensures that the steps of a full
+// sync fit, however low those limits are.
 const effectsWork = 200 * store.WorkPerMilli
 
 // applyEffects applies encoded effects. If one fails, all are undone. Effects that exceed the limit

@@ -66,9 +66,9 @@ func (s *Settings) Get(pattern string) []Setting {
 	return s.Match([]string{pattern}, &work)
 }
 
-// Match is like Get, but for several patterns. It returns each directive once, spelled like the
-// pattern if that is its name. It subtracts the cost of matching from work; once that is used up,
-// only names match.
+// Match is like Get, but for several patterns. It returns each directive once. If a pattern is the
+// directive's exact name, the result uses the pattern's spelling. Match subtracts the cost of
+// matching from work; once work is exhausted, only exact names match.
 func (s *Settings) Match(patterns []string, work *glob.Work) (found []Setting) {
 	c, items := s.Config(), allItems()
 	seen := make([]bool, len(items))

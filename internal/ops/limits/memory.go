@@ -82,7 +82,7 @@ const (
 	// through the commands that are allowed when memory is low. It lets consumers drain a stream.
 	reservePercent = 5
 	// overcountPercent is how much of the heap, as a percentage of the limit, may be unaccounted
-	// for by the dataset before a node that seems low on memory forces a GC to make sure.
+	// for by the dataset before a node that seems low on memory forces a GC to confirm it.
 	overcountPercent = 5
 	// gcPauseFactor limits forced GCs to about a tenth of the time.
 	gcPauseFactor = 10
