@@ -137,6 +137,7 @@ func (r memberSpan) all() iter.Seq[collection.Member] {
 // retain returns the members of a span of the borrowed sorted set in e. Later changes to the set do
 // not affect the result.
 func (r memberSpan) retain(reader *store.Reader, e *store.Entry) memberList {
+	reader.Spend(valueWork) // for the iterators
 	all, ok := copyRange(reader, r.all(), r.n, func(m *collection.Member) *[]byte { return &m.Name })
 	if !ok {
 		r.set = reader.SortedSet(e)
