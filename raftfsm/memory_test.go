@@ -121,13 +121,13 @@ func TestPipelineRepliesAreBounded(t *testing.T) {
 		t.Errorf("the last reply is %.80q", wire(last))
 	}
 	// Inline reads are spread over several entries, and none fails because of the others.
-	before := r.fsm.Applied()
+	before := r.fsm.RepliedIndex()
 	for _, q := range r.submit(r.repeated(100, "SET k 1; MGET"+strings.Repeat(" small", 20))...).Requests {
 		if q.Reply.IsError() {
 			t.Fatalf("%s replied %q", q.Spec.Name, wire(q.Reply))
 		}
 	}
-	if entries := r.fsm.Applied() - before; entries < 2 {
+	if entries := r.fsm.RepliedIndex() - before; entries < 2 {
 		t.Errorf("%d entry held 16 MB of replies", entries)
 	}
 }

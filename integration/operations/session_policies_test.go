@@ -33,9 +33,13 @@ func TestIndexingContinuesAfterFailover(t *testing.T) {
 	}
 	revoke := []string{"SESSION", "REVOKE", "web", "7"}
 	master := c.WaitHealthy(harness.Timeout)
-	replies := harness.PipelineOnMaster(t, c, []string{"MULTI"}, webPolicy, revoke, []string{"EXEC"})
+	// Both commands share a log entry, so no keys are indexed between them.
+	replies, err := testkit.MustDial(t, c.Nodes[master].Addr()).Pipeline(webPolicy, revoke)
+	if err != nil {
+		t.Fatal(err)
+	}
 	c.Nodes[master].Kill9()
-	if got := replies[3].String(); !strings.Contains(got, "TRYAGAIN") {
+	if got := replies[1].String(); !strings.Contains(got, "TRYAGAIN") {
 		t.Fatalf("a revocation during indexing returned %s", got)
 	}
 	policy := func() map[string]testkit.Reply { return client.MustDo(t, "SESSION", "POLICY", "LIST").Elems[0].Map() }

@@ -204,7 +204,7 @@ func record(t *testing.T, tr *trial) {
 			lines[i] = strings.TrimSuffix(fmt.Sprintf("%8s | %6s | %s | %s", cells[0], cells[1], cells[2], cells[3]), " | ")
 		}
 	}
-	if err := os.WriteFile(casesPath, []byte(strings.Join(lines, "\n")), 0o644); err != nil { //nolint:gosec // not secret
+	if err := os.WriteFile(casesPath, []byte(strings.Join(lines, "\n")), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
