@@ -134,7 +134,7 @@ func (c *client) reject(e *entry, err error, muted bool) {
 		e.stats.CountRejection()
 	}
 	if c.tx != nil {
-		c.tx.abort()
+		c.tx.abort(err)
 	}
 	c.disconnect = c.disconnect || c.misrouted && errors.Is(err, resp.ErrReadOnly)
 	if e != nil && e.isExec {

@@ -11,7 +11,10 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-const execAbort = "!EXECABORT Transaction discarded because of previous errors."
+const (
+	execAbort  = "!EXECABORT Transaction discarded because of previous errors."
+	execTooBig = "!EXECABORT Transaction discarded because of: command exceeds max-entry-bytes"
+)
 
 // A transaction that contains a write is submitted as a single request, including its reads.
 func TestExecWithWritesIsOneEntry(t *testing.T) {
@@ -195,7 +198,7 @@ func TestQueueIsBoundedAndCopied(t *testing.T) {
 	if replies["!ERR command exceeds max-entry-bytes"] != 1 || len(replies) != 2 {
 		t.Errorf("replies %v", replies)
 	}
-	p.want("EXEC", execAbort)
+	p.want("EXEC", execTooBig)
 }
 
 // An EXEC that is in doubt gets a single INDOUBT reply.

@@ -279,8 +279,8 @@ func TestOversizedEntriesAreRejected(t *testing.T) {
 	const tooBig = "!ERR command exceeds max-entry-bytes"
 	p.send("SET a 1", "SET a "+strings.Repeat("v", 1000), "GET a", "MULTI", "SET b 1", "SET b 2", "EXEC", "GET b",
 		"MULTI", "SET c "+strings.Repeat("v", 1000), "SET c 1", "EXEC")
-	p.wantAll("OK", tooBig, "1", "OK", "QUEUED", "QUEUED", tooBig, "null",
-		"OK", tooBig, "QUEUED", "!EXECABORT Transaction discarded because of previous errors.")
+	p.wantAll("OK", tooBig, "1", "OK", "QUEUED", "QUEUED", execTooBig, "null",
+		"OK", tooBig, "QUEUED", execTooBig)
 }
 
 // After an unknown outcome nothing more is submitted. Commands already received are rejected, and

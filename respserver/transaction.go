@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -25,7 +26,7 @@ type transaction struct {
 	exec      command.Exec // the non-local commands, in the form that EXEC submits
 	db        int          // database of the next queued command
 	size      int          // memory of the queue, in bytes
-	aborted   bool         // EXEC will fail, so commands are no longer stored
+	aborted   resp.Error   // if set, the reply to EXEC; commands are then no longer stored
 	hasLogged bool         // at least one command goes through the log
 	hasReads  bool         // at least one command reads the state
 	hasLocals bool         // at least one command is local
@@ -44,8 +45,14 @@ const (
 	defaultQueueLimit = 64 << 20
 )
 
-func (t *transaction) abort() {
-	t.aborted = true
+// abort makes EXEC fail because a command was rejected. Libraries often report only the reply to
+// EXEC, so it names the first reason if that is a limit that Redis does not have.
+func (t *transaction) abort(reason error) {
+	reply := resp.ErrExecAbort
+	if errors.Is(reason, resp.ErrEntryTooBig) || errors.Is(reason, resp.ErrMemoryLimit) {
+		reply = resp.ExecAborted(reason)
+	}
+	t.aborted = cmp.Or(t.aborted, reply)
 	t.queue, t.size = nil, 0
 }
 
@@ -92,7 +99,7 @@ func copyArgs(args [][]byte, size int) [][]byte {
 // queue queues a command for EXEC. As in Redis, its arguments are not validated until then.
 func (c *client) queue(s *step) {
 	t := c.tx
-	if !t.aborted {
+	if t.aborted == "" {
 		if t.size+queuedSize(s.call.Args) > c.srv.runtimeConfig().queueLimit() {
 			c.reject(s.call.entry, resp.ErrEntryTooBig, s.muted)
 			return
@@ -255,8 +262,8 @@ func exec(c *client, _ [][]byte) resp.Value {
 	}
 	t.exec.Watch = c.watched.keys
 	c.endTransaction()
-	if t.aborted {
-		return resp.Err(resp.ErrExecAbort)
+	if t.aborted != "" {
+		return resp.Err(t.aborted)
 	}
 	t.covered, t.tracked = c.sess.track.covers(), c.sess.track.tracksReads()
 	for i := range t.queue {
@@ -275,7 +282,7 @@ func exec(c *client, _ [][]byte) resp.Value {
 		}
 		s.kind = stepLog
 		if err := checkEntrySize(c, &s); err != nil {
-			return resp.Err(err)
+			return resp.Err(resp.ExecAborted(err))
 		}
 	case !reads:
 		c.runSegment()
