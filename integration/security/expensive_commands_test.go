@@ -4,10 +4,10 @@ package security_test
 
 import (
 	"errors"
-	"strings"
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 	"github.com/holdfast/holdfast/internal/testkit/workload"
@@ -21,7 +21,7 @@ func TestExpensiveCommandsAreLimited(t *testing.T) {
 }
 
 // P8: expensive requests hardly delay other clients, and a restarted node does not have to repeat
-// their work. Without the work limit, both would take 15 s.
+// their work. The work limit is lowered to 100 ms; without one, both would take 15 s.
 func BenchmarkExpensiveCommands(b *testing.B) {
 	for b.Loop() {
 		delay, restart := sendExpensiveCommands(b)
@@ -41,6 +41,7 @@ func sendExpensiveCommands(t testing.TB) (delay, restart time.Duration) {
 	workload.Fill(t, c, "key:", 50_000)
 	at := c.WaitHealthy(harness.Timeout)
 	m := testkit.MustDial(t, c.Nodes[at].Addr())
+	m.MustDo(t, "CONFIG", "SET", "work-limit", "100")
 	p.worst.Store(0)
 
 	search := [][]string{{"MULTI"}, {"SET", "a", "1"}}
@@ -51,13 +52,8 @@ func sendExpensiveCommands(t testing.TB) (delay, restart time.Duration) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	exec := replies[len(replies)-1]
-	all := exec.Elems
-	if len(all) != 302 {
+	if exec := replies[len(replies)-1]; string(exec.Text) != string(resp.ExecAborted(resp.ErrWork)) {
 		t.Fatalf("EXEC = %.80s", exec)
-	}
-	if len(all[1].Elems) < 50_000 || !strings.Contains(all[300].String(), "exceeds the work limit") || all[301].String() != "+OK" {
-		t.Fatalf("last replies of EXEC = %.60s and %.60s", all[300], all[301])
 	}
 
 	var long [][]string

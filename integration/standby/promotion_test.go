@@ -157,6 +157,10 @@ func TestInterruptedPromotionIsAtomic(t *testing.T) {
 		to.waitReply("GETDEL late", `"v"`)
 		from.expectFenced()
 		from, to = to, from
+		eventually(t, "the node that the next round names has caught up", func() error {
+			r, err := from.query(from.Nodes[0], "INFO", "persistence")
+			return testkit.Check(strings.Contains(string(r.Text), "\nloading:0"), "%v", err)
+		})
 	}
 }
 
