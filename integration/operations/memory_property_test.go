@@ -119,6 +119,43 @@ func TestRandomCommandsStayWithinMemoryLimit(t *testing.T) {
 	}
 }
 
+// P7: a log that is far larger than memory-limit is not read into memory ahead of the state
+// machine, either by a node that replays it or by one that catches up, or by its master.
+func TestLongLogStaysWithinMemoryLimit(t *testing.T) {
+	t.Parallel()
+	const limit, value = 96 << 20, 3 << 20
+	c := testkit.StartCluster(t, testkit.ClusterOptions{
+		Size: harness.Pick(1, 3), Args: append(harness.StableFlags(), "--memory-limit", strconv.Itoa(limit), "--work-limit", "10000"),
+	})
+	master := c.WaitMaster(harness.Timeout)
+	if len(c.Nodes) > 1 {
+		c.Nodes[(master+1)%len(c.Nodes)].Kill9()
+	}
+	harness.DoOnMaster(t, c, "EVAL", "for i = 1, 3e7 do end", "0") // holds up the state machine
+	for range 2 * limit / value {
+		harness.DoOnMaster(t, c, "SET", "k", strings.Repeat("v", value))
+	}
+	harness.DoOnMaster(t, c, "SET", "last", "1")
+	for _, n := range c.Nodes {
+		if n.Running() {
+			n.Kill9()
+		}
+	}
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.WaitHealthy(attackTimeout)
+	for _, n := range c.Nodes {
+		testkit.Eventually(t, attackTimeout, n.ID+" applies the log", func() error {
+			_, err := harness.Query(n, "EVAL_RO", "assert(redis.call('exists', 'last') == 1)", "0")
+			return err
+		})
+		if peak := harness.PeakRSS(t, n.Pid()); peak > limit+limit/4 {
+			t.Errorf("%s used %d MiB", n.ID, peak>>20)
+		}
+	}
+}
+
 // round runs half of its attacks while memory is being filled, and the others when it is full.
 func (a *attacker) round(attacks int) {
 	for i := range attacks {

@@ -146,16 +146,21 @@ func (l *Log) GetLog(index uint64, into *raft.Log) error {
 		return raft.ErrLogNotFound // Raft compares errors with ==
 	}
 	if err != nil {
-		err = l.fail(fmt.Errorf("read log entry %d: %w", index, err))
-		if l.started.Load() {
-			runtime.Goexit() // runs the deferred calls, including Raft's
-		}
-		return err
+		return l.failRead(index, err)
 	}
 	if cached || l.started.Load() {
 		return nil
 	}
 	return l.replay(into)
+}
+
+// failRead stops the node because an entry could not be read; see Start.
+func (l *Log) failRead(index uint64, err error) error {
+	err = l.fail(fmt.Errorf("read log entry %d: %w", index, err))
+	if l.started.Load() {
+		runtime.Goexit() // runs the deferred calls, including Raft's
+	}
+	return err
 }
 
 // mustExist reports whether the entry at index must be in the log, in which case its absence means

@@ -244,6 +244,36 @@ func TestCorruptEntryExitsRaftGoroutine(t *testing.T) {
 	}
 }
 
+// Raft gets only the header of a command. Loading it later never yields a different entry.
+func TestHeadersAreLoadedUnlessReplaced(t *testing.T) {
+	var failed error
+	s := mustOpen(t, WAL, t.TempDir(), &failed)
+	defer s.disk.Close()
+	must(t, s.StoreLogs(entries(1, 20)))
+	s.Start()
+	headers := make([]raft.Log, 21)
+	for i := uint64(1); i <= 20; i++ {
+		if must(t, Headers{s}.GetLog(i, &headers[i])); headers[i].Data != nil || headers[i].Term != 1 {
+			t.Fatalf("header %d is %+v", i, headers[i])
+		}
+	}
+	must(t, s.DeleteRange(1, 1))
+	must(t, s.DeleteRange(19, 20))
+	must(t, s.StoreLog(&raft.Log{Index: 19, Term: 2, Data: []byte("from another leader")}))
+	for i := 1; i <= 20; i++ {
+		e := &headers[i]
+		switch err := s.Load(e); {
+		case i == 1 || i >= 19:
+			if !errors.Is(err, raft.ErrLogNotFound) {
+				t.Errorf("entry %d: got %v, want %v", i, err, raft.ErrLogNotFound)
+			}
+		case err != nil || string(e.Data) != fmt.Sprint("entry ", i) || Check(e, uint64(i)) != nil:
+			t.Errorf("entry %d: got %+v, %v", i, e, err)
+		}
+	}
+	must(t, failed)
+}
+
 // An entry that is truncated while being read is not treated as corrupt.
 func TestEntryTruncatedDuringReadIsNotFound(t *testing.T) {
 	var failed error

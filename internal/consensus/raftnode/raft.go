@@ -97,13 +97,13 @@ func (n *Node) newRaft(trans raft.Transport, restored bool) (r *raft.Raft, err e
 			err = fmt.Errorf("start Raft: %v", p)
 		}
 	}()
-	fsm := n.cfg.FSM
+	fsm := n.store.Logs.Loading(n.cfg.FSM)
 	if !n.net.Closed() {
 		fsm = n.trans.WatchCommits(fsm)
 	}
 	conf := n.raftConfig()
 	conf.NoSnapshotRestoreOnStart = restored
-	r, err = raft.NewRaft(conf, fsm, n.store.Logs, n.store.Stable, n.store.Snapshots, trans)
+	r, err = raft.NewRaft(conf, fsm, raftlog.Headers{Log: n.store.Logs}, n.store.Stable, n.store.Snapshots, trans)
 	if err != nil {
 		return nil, fmt.Errorf("start Raft: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -198,7 +199,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		t.delayHeartbeat(p, args.Term)
 		return t.heartbeat(p, target, args, resp)
 	}
-	limitAppend(args)
+	if err := fillAppend(args, t.Store.Logs.Load); err != nil {
+		return err
+	}
 	if len(args.Entries) > 0 {
 		followerOf(p).lastEntries.Store(int64(clock.Mono()))
 	}
@@ -284,22 +287,26 @@ func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 	return a.PrevLogEntry == 0 && a.PrevLogTerm == 0 && len(a.Entries) == 0 && a.LeaderCommitIndex == 0
 }
 
-// limitAppend truncates an append to rpcBytes, because Raft limits only the number of entries. This
-// is safe because Raft checks the request afterward to see which entries were sent.
+// fillAppend loads the entries of an append and truncates it to rpcBytes, because Raft limits only
+// the number of entries. This is safe because Raft checks the request afterward to see which
+// entries were sent.
 //
-// limitAppend also caps the commit index at the last entry. Raft reads the commit index after
+// fillAppend also caps the commit index at the last entry. Raft reads the commit index after
 // choosing the entries, so a follower could otherwise commit unverified entries from an earlier
 // leader.
-func limitAppend(a *raft.AppendEntriesRequest) {
+func fillAppend(a *raft.AppendEntriesRequest, load func(*raft.Log) error) error {
 	size := 0
 	for i, e := range a.Entries {
-		size += len(e.Data)
-		if size > rpcBytes && i > 0 {
-			a.Entries = a.Entries[:i]
+		if err := load(e); err != nil {
+			return fmt.Errorf("load log entry %d: %w", e.Index, err)
+		}
+		if size += len(e.Data); size > rpcBytes && i > 0 {
+			a.Entries = slices.Delete(a.Entries, i, len(a.Entries))
 			break
 		}
 	}
 	a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
+	return nil
 }
 
 // resume retries a failed append as soon as heartbeats reach the peer. Raft would back off for up

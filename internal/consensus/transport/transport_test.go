@@ -60,7 +60,7 @@ func TestCommitIndexIsCappedAtLastEntry(t *testing.T) {
 		"truncated by size":                    {prev: 7, entries: []*raft.Log{{Index: 8}, {Index: 9, Data: make([]byte, rpcBytes+1)}}, commit: 9, want: 8},
 	} {
 		a := &raft.AppendEntriesRequest{PrevLogEntry: c.prev, Entries: c.entries, LeaderCommitIndex: c.commit}
-		limitAppend(a)
+		must(t, fillAppend(a, loaded))
 		if a.LeaderCommitIndex != c.want {
 			t.Errorf("%s: sent commit index %d, want %d", name, a.LeaderCommitIndex, c.want)
 		}
@@ -87,6 +87,8 @@ func TestAppendIsTrimmedToLocalLog(t *testing.T) {
 		}
 	}
 }
+
+func loaded(*raft.Log) error { return nil }
 
 func entries(from, to uint64) (list []*raft.Log) {
 	for i := from; i <= to; i++ {
@@ -131,7 +133,7 @@ func TestAppendsAreLimitedBySize(t *testing.T) {
 		"big one later": {[]*raft.Log{half, big}, 1},
 	} {
 		args := &raft.AppendEntriesRequest{Entries: tc.entries}
-		if limitAppend(args); len(args.Entries) != tc.want {
+		if must(t, fillAppend(args, loaded)); len(args.Entries) != tc.want {
 			t.Errorf("%s: %d sent", name, len(args.Entries))
 		}
 	}
