@@ -195,14 +195,10 @@ func (c *client) runLocal(s *step) {
 // of a transaction, may use. These commands are exempt from the work limit.
 func (s *Server) localReplyLimit() int64 { return max(s.cfg.PendingBudget/2, 4<<20) }
 
-// replyBytesPerArg estimates the reply memory of a command that builds one reply per argument.
-const replyBytesPerArg = 256
-
-// collectsReplies reports whether a local command may build a reply for each argument before it
-// sends any. WATCH has only one reply. The subscription commands send their replies one by one,
-// except in a transaction.
-func (c *client) collectsReplies(s *command.Spec) bool {
-	return !s.Has(command.FlagNoQueue) && (!s.Has(command.FlagSubscribed) || c.inExec())
+// canReplyTo reports whether there is memory for a reply to each of the given number of arguments.
+func (s *Server) canReplyTo(args int) bool {
+	const bytesPerReply = 256
+	return bytesPerReply*int64(args) <= s.localReplyLimit()
 }
 
 // callLocal calls the handler of a local command, inside or outside a transaction. If the handler
@@ -219,7 +215,8 @@ func (c *client) callLocal(s *step) resp.Value {
 	switch {
 	case s.call.entry.clusterOnly && !c.cluster:
 		v = resp.Err(resp.ErrNoCluster)
-	case replyBytesPerArg*int64(len(s.call.Args)) > c.srv.localReplyLimit() && c.collectsReplies(s.call.Spec):
+	// WATCH has only one reply, and the subscription commands send theirs one by one.
+	case !c.srv.canReplyTo(len(s.call.Args)-1) && !s.call.Spec.Has(command.FlagNoQueue) && !s.call.Spec.Has(command.FlagSubscribed):
 		v = resp.Err(resp.ErrReplyMemory)
 	default:
 		v = s.call.Spec.Do.Local(c, s.call.Args)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/frontend/topology"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
 )
 
@@ -210,4 +211,24 @@ func TestExecInDoubt(t *testing.T) {
 	p.send("MULTI", "SET a 1", "PING", "EXEC")
 	p.wantAll("OK", "QUEUED", "QUEUED", inDoubt)
 	p.wantClosed()
+}
+
+// When local replies exceed their budget, only reports fail and every other command takes effect.
+func TestLocalRepliesInMultiAreLimited(t *testing.T) {
+	t.Parallel()
+	const reports = 2000
+	p := start(t, func(c *respserver.Config) { c.PendingBudget = 1 << 20 }).dial(t)
+	queue := append(slices.Repeat([]string{"COMMAND DOCS"}, reports), "SELECT 1", "SET a 1")
+	p.want("MULTI", "OK")
+	p.send(queue...)
+	p.wantAll(slices.Repeat([]string{"QUEUED"}, len(queue))...)
+	if got, want := p.do("EXEC"), " !"+string(resp.ErrReplyMemory)+" OK OK]"; !strings.HasSuffix(got, want) {
+		t.Errorf("the reply ends in %q, want %q", got[max(0, len(got)-200):], want)
+	}
+	p.want("GET a", "1")
+
+	// The confirmations of a subscription cannot be dropped, so the transaction is discarded.
+	subscribe := "SUBSCRIBE" + strings.Repeat(" c", 10_000)
+	p.send("MULTI", "SET a 2", subscribe, subscribe, "EXEC", "GET a")
+	p.wantAll("OK", "QUEUED", "QUEUED", "!"+string(resp.ErrReplyMemory), "!"+string(resp.ExecAborted(resp.ErrReplyMemory)), "1")
 }

@@ -26,6 +26,7 @@ type transaction struct {
 	exec      command.Exec // the non-local commands, in the form that EXEC submits
 	db        int          // database of the next queued command
 	size      int          // memory of the queue, in bytes
+	localArgs int          // total number of arguments after the names of local commands
 	aborted   resp.Error   // if set, the reply to EXEC; commands are then no longer stored
 	hasLogged bool         // at least one command goes through the log
 	hasReads  bool         // at least one command reads the state
@@ -49,7 +50,7 @@ const (
 // EXEC, so it names the first reason if that is a limit that Redis does not have.
 func (t *transaction) abort(reason error) {
 	reply := resp.ErrExecAbort
-	if errors.Is(reason, resp.ErrEntryTooBig) || errors.Is(reason, resp.ErrMemoryLimit) {
+	if errors.Is(reason, resp.ErrEntryTooBig) || errors.Is(reason, resp.ErrMemoryLimit) || errors.Is(reason, resp.ErrReplyMemory) {
 		reply = resp.ExecAborted(reason)
 	}
 	t.aborted = cmp.Or(t.aborted, reply)
@@ -65,7 +66,7 @@ func (t *transaction) add(q call, databases int) {
 	case command.RouteRead:
 		t.hasReads = true
 	case command.RouteLocal:
-		t.hasLocals = true
+		t.hasLocals, t.localArgs = true, t.localArgs+len(q.Args)-1
 		if q.entry.isSelect {
 			if db, err := parseDB(q.Args[1], databases); err == nil {
 				t.db = db
@@ -104,7 +105,10 @@ func (c *client) queue(s *step) {
 			c.reject(s.call.entry, resp.ErrEntryTooBig, s.muted)
 			return
 		}
-		t.add(s.call, c.srv.runtimeConfig().Databases)
+		if t.add(s.call, c.srv.runtimeConfig().Databases); !c.srv.canReplyTo(t.localArgs) {
+			c.reject(s.call.entry, resp.ErrReplyMemory, s.muted)
+			return
+		}
 		if c.cluster && t.slotErr == nil {
 			slot, _ := s.call.Spec.Slot(s.call.Args) // already validated
 			t.slot, t.slotErr = command.SameSlot(t.slot, slot)
@@ -151,7 +155,7 @@ func (c *client) finishExec(s *step, elapsed time.Duration, slow *activity.Break
 	if t.hasLocals {
 		all = make([]resp.Value, len(t.queue))
 	}
-	executing, budget := c.seg.executing, c.srv.localReplyLimit()
+	executing, budget := c.seg.executing, localBudget{left: c.srv.localReplyLimit()}
 	c.seg.executing = true // a local command must not rerun the segment that contains its EXEC
 	for i := range t.queue {
 		q := &t.queue[i]
@@ -177,12 +181,27 @@ func (c *client) finishExec(s *step, elapsed time.Duration, slow *activity.Break
 	return resp.Array(all...)
 }
 
-// localInExec runs one of a transaction's local commands and returns its reply. budget is the
-// memory left for local replies; once it is exhausted, further local commands are rejected.
-func (c *client) localInExec(q *call, muted bool, budget *int64) resp.Value {
+// localBudget limits the memory of a transaction's local replies. Once it is exhausted, a command
+// that reports on the node fails. A command with a short reply, such as SELECT, still takes effect.
+type localBudget struct {
+	left    int64
+	refused []*command.Spec // commands that have exceeded the budget and are not run again
+}
+
+// charge returns reply, or an error if it does not fit.
+func (b *localBudget) charge(q *call, reply resp.Value) resp.Value {
+	if b.left -= reply.Memory(); b.left >= 0 || reply.Memory() <= int64(queuedSize(q.Args)) {
+		return reply
+	}
+	b.refused = append(b.refused, q.Spec)
+	return resp.Err(resp.ErrReplyMemory)
+}
+
+// localInExec runs one of a transaction's local commands and returns its reply.
+func (c *client) localInExec(q *call, muted bool, budget *localBudget) resp.Value {
 	// The user's ACL rules may have changed since MULTI, even within this transaction.
 	err := cmp.Or(checkAuth(c, q.entry, q.Args), checkPermission(c, q.entry, q.Args))
-	if err == nil && *budget < 0 {
+	if err == nil && slices.Contains(budget.refused, q.Spec) {
 		err = resp.ErrReplyMemory
 	}
 	if err != nil {
@@ -191,11 +210,7 @@ func (c *client) localInExec(q *call, muted bool, budget *int64) resp.Value {
 		return reply
 	}
 	late := len(c.replies.deferred)
-	reply := c.callLocal(&step{call: *q})
-	*budget -= reply.Memory()
-	for _, v := range c.replies.deferred[late:] {
-		*budget -= v.Memory()
-	}
+	reply := budget.charge(q, c.callLocal(&step{call: *q}))
 	if !muted && reply.Kind() == resp.KindNone && len(c.replies.deferred) > late {
 		reply = c.replies.deferred[late]
 		c.replies.deferred = slices.Delete(c.replies.deferred, late, late+1)
