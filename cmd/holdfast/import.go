@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -171,8 +170,10 @@ func (t *target) rejectReason(r *rdb.Record) string {
 	switch {
 	case errors.Is(err, rdb.ErrTooLarge):
 		return fmt.Sprintf("string or element larger than %d bytes", t.maxBytes)
+	case errors.Is(err, rdb.ErrStreamName):
+		return err.Error()
 	case err != nil:
-		return cmp.Or(rdb.AsUnsupported(err), "corrupt value")
+		return "corrupt value"
 	}
 	return ""
 }

@@ -253,11 +253,11 @@ func loadStream(tx *store.Tx, r *rdb.Reader, s collection.Stream) (store.Value, 
 		}
 		return nil
 	})
-	switch what := rdb.AsUnsupported(err); {
+	switch {
 	case err == nil:
 		return store.CollectionValue(store.TypeStream, s.Body()), nil
-	case what != "":
-		err = resp.ErrPayloadData + resp.Error(": cannot restore a "+what)
+	case errors.Is(err, rdb.ErrStreamName):
+		err = resp.ErrStreamName
 	case errors.Is(err, rdb.ErrTooLarge):
 		err = resp.ErrTooBig
 	case errors.Is(err, rdb.ErrFormat):

@@ -233,8 +233,8 @@ func (p *replay) load(r *rdb.Record) error {
 		p.apply(args)
 		return nil
 	})
-	if what := rdb.AsUnsupported(err); what != "" {
-		p.markLost(r.Key, what)
+	if errors.Is(err, rdb.ErrStreamName) {
+		p.markLost(r.Key, err.Error())
 		return nil
 	}
 	return err

@@ -35,7 +35,7 @@ var errTooExpensive = errors.New("a command or transaction from the source is to
 func (s *session) apply(ctx context.Context, steps []psyncclient.Step) error {
 	for {
 		applied, err := s.commit(ctx, steps...)
-		if !exceedsLimit(err) {
+		if !resp.IsTooLarge(err) {
 			return err
 		}
 		steps = steps[applied:]
@@ -51,10 +51,6 @@ func (s *session) apply(ctx context.Context, steps []psyncclient.Step) error {
 	}
 }
 
-func exceedsLimit(err error) bool {
-	return errors.Is(err, resp.ErrWork) || errors.Is(err, resp.ErrRequestMemory) || errors.Is(err, resp.ErrEntryTooBig)
-}
-
 // requireFullSync gives up the stream position and returns an error that explains why.
 func (s *session) requireFullSync(ctx context.Context, cause error) error {
 	err := s.update(ctx, func(next *store.Import) error { next.Copying = true; return nil }, s.deleteStaged()...)
@@ -68,7 +64,7 @@ func (s *session) applyOversized(ctx context.Context, step psyncclient.Step) err
 		step.Effects = rest
 		err = s.applyStaged(ctx, written, step)
 	}
-	if errors.Is(err, errTooExpensive) || exceedsLimit(err) {
+	if errors.Is(err, errTooExpensive) || resp.IsTooLarge(err) {
 		return s.requireFullSync(ctx, errTooExpensive)
 	}
 	return err
@@ -209,7 +205,7 @@ func (r *Replicator) execute(scratch *store.Store, effects []command.Effect) err
 			work -= tx.Work()
 		})
 		switch {
-		case reply.IsError() && !exceedsLimit(resp.Error(reply.Bytes())):
+		case reply.IsError() && !resp.IsTooLarge(resp.Error(reply.Bytes())):
 			return haltError{resp.Error(reply.Bytes())}
 		case reply.IsError(), work < 0, scratch.Used() > limit: // a short command can create a large value
 			return errTooExpensive

@@ -125,7 +125,7 @@ func (r *Replicator) commands(rec *rdb.Record, fn func(e command.Effect) error) 
 		return unsupported("string or element larger than max-entry-bytes")
 	case errors.Is(err, rdb.ErrFormat):
 		return unsupported("malformed value")
-	case rdb.AsUnsupported(err) != "":
+	case errors.Is(err, rdb.ErrStreamName):
 		return unsupported(err.Error())
 	}
 	return err
@@ -263,7 +263,7 @@ func (c *copier) loadLibraries() error {
 		return nil
 	}
 	c.beginStep(effects...)
-	if err := c.flush(); !errors.Is(err, resp.ErrWork) && !errors.Is(err, resp.ErrRequestMemory) {
+	if err := c.flush(); !resp.IsTooLarge(err) {
 		return err
 	}
 	for _, e := range effects {

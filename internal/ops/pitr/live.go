@@ -203,7 +203,7 @@ func (l *liveRestore) write(ctx context.Context, batch []raftfsm.KeyCommand) err
 		case resp.Error(reply.Bytes()) == resp.ErrBusyKey:
 			l.executed++
 			existing = append(existing, batch[i])
-		case resp.Error(reply.Bytes()) == resp.ErrWork:
+		case resp.IsTooLarge(resp.Error(reply.Bytes())):
 			l.fail(errTooLarge)
 		case bytes.HasPrefix(reply.Bytes(), []byte("INDOUBT")):
 			sendErr = resp.Error(reply.Bytes())

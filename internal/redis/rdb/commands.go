@@ -23,8 +23,8 @@ func (r *Record) Kind() Kind {
 // elements.
 //
 // maxSize is the size of the largest element that the server accepts. Commands returns ErrTooLarge
-// for a larger element, ErrFormat for a corrupt value, an UnsupportedError, or the callback's
-// error. The callback may retain its arguments. The second argument of each command is the key.
+// for a larger element, ErrFormat for a corrupt value, ErrStreamName, or the callback's error.
+// The callback may retain its arguments. The second argument of each command is the key.
 func (r *Record) Commands(maxSize int64, do func(args [][]byte) error) error {
 	if r.Library != nil {
 		return do([][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), r.Library})

@@ -3,7 +3,6 @@ package rdb
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -31,12 +30,9 @@ const (
 // rawIDSize is the size of an ID that is stored as two big-endian integers.
 const rawIDSize = 16
 
-// UnsupportedError describes a valid value that Holdfast cannot represent.
-type UnsupportedError string
-
-func (e UnsupportedError) Error() string { return string(e) }
-
-var errLongName = UnsupportedError(fmt.Sprintf("stream with a group or consumer name longer than %d bytes", collection.MaxStreamName))
+// ErrStreamName indicates a valid stream that Holdfast cannot represent. Its text describes the
+// value.
+var ErrStreamName = fmt.Errorf("stream with a group or consumer name longer than %d bytes", collection.MaxStreamName)
 
 // The costs of loading a stream, in nominal nanoseconds. Each also exceeds the bytes allocated.
 const (
@@ -52,8 +48,8 @@ const (
 //
 // LoadStream calls spend with the cost of each step, in nominal nanoseconds, before taking it. It
 // returns ErrTooLarge if decompression would exceed the budget or an entry's fields exceed maxEntry
-// bytes. It may also return ErrFormat, an UnsupportedError, or an error from spend. s must not be
-// used after an error.
+// bytes. It may also return ErrFormat, ErrStreamName, or an error from spend. s must not be used
+// after an error.
 func (r *Reader) LoadStream(s *collection.Stream, maxEntry int64, spend func(work int64) error) error {
 	l := streamLoader{Reader: r, to: s, maxEntry: maxEntry, spend: spend}
 	return l.load(false, false)
@@ -237,7 +233,7 @@ func (l *streamLoader) eachName(read func(name []byte)) {
 		name := l.readString()
 		l.require(i == 0 || bytes.Compare(last, name) < 0)
 		if len(name) > collection.MaxStreamName {
-			l.fail(errLongName)
+			l.fail(ErrStreamName)
 		}
 		if l.failed() {
 			return
@@ -397,10 +393,3 @@ func (r *Record) streamCommands(in *Reader, maxSize int64, do func(args [][]byte
 // maxEntryItems bounds the memory for decoding one entry. RESTORE would exceed its work limit with
 // half as many names and values.
 const maxEntryItems = 4 << 20
-
-// AsUnsupported returns the description in err if it is an UnsupportedError, and "" otherwise.
-func AsUnsupported(err error) string {
-	var what UnsupportedError
-	errors.As(err, &what)
-	return string(what)
-}

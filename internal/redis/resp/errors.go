@@ -3,6 +3,7 @@ package resp
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -334,6 +335,12 @@ const (
 	// might therefore be stale. A Redis replica that has lost its master uses the same code.
 	ErrMasterDown = Error("MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry.")
 )
+
+// IsTooLarge reports whether err means that a request had no effect because of its work, memory or
+// size, so that its parts may succeed separately.
+func IsTooLarge(err error) bool {
+	return errors.Is(err, ErrWork) || errors.Is(err, ErrRequestMemory) || errors.Is(err, ErrEntryTooBig)
+}
 
 // Errors of the compare-and-set commands, taken from Redis 8.
 const (
