@@ -9,6 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -116,6 +118,8 @@ func TestLimitsRollBackTheTransaction(t *testing.T) {
 		"script memory":      {eval("eval", "return ('x'):rep(7e7)"), resp.ErrScriptMemory},
 		"name size":          {repeat(1, "xgroup create k "+strings.Repeat("g", 513)+" 0 mkstream"), resp.ErrStreamName},
 		"name size, caught":  {eval("eval", "redis.pcall('xack', 'k', ('g'):rep(513), '1-1')"), resp.ErrStreamName},
+		"name size, RESTORE": {[]command.Request{newRequest(t, table, "restore", "k", "0", streamWithLongGroupName())}, resp.ErrStreamName},
+		"per-node reply":     {eval("eval", "redis.pcall('object', 'idletime', 'n')"), resp.ErrScriptPerNode},
 		"value size":         {repeat(1, tooLong), resp.ErrTooBig},
 		"value size, caught": {eval("eval", fmt.Sprintf("redis.pcall('setrange', 'k', %d, 'xx')", maxOffset)), resp.ErrTooBig},
 	} {
@@ -129,6 +133,13 @@ func TestLimitsRollBackTheTransaction(t *testing.T) {
 			r.replay(table)
 		})
 	}
+}
+
+// streamWithLongGroupName returns a DUMP payload that only Redis can produce.
+func streamWithLongGroupName() string {
+	s := collection.StreamOf(collection.Body{}, 0)
+	s.SetGroup(collection.Group{Name: make([]byte, collection.MaxStreamName+1)})
+	return string(rdb.StreamPayload(&s, 0))
 }
 
 // Errors that also occur in Redis do not stop a transaction, even if they look like a limit.

@@ -94,8 +94,7 @@ func (sc *ScriptContext) resolve(c *Call) error {
 		return resp.ErrScriptArity
 	case spec.Group == ClusterGroup && !spec.Has(FlagNoScript) && !sc.outer.ClusterMode:
 		return resp.ErrNoCluster
-	// A read-only call runs on one node, so it may see that node's access statistics.
-	case !spec.Scriptable() && (sc.tx != nil || !spec.PerNode || spec.Do.Read == nil):
+	case spec.Has(FlagNoScript):
 		return resp.ErrScriptCommand
 	}
 	if err := sc.permit(c, sc.observer); err != nil {
@@ -103,6 +102,9 @@ func (sc *ScriptContext) resolve(c *Call) error {
 	}
 	writes := spec.IsWrite() || spec.Has(FlagMayReplicate)
 	switch {
+	// A read-only call runs on one node, so it may see that node's access statistics.
+	case !spec.Scriptable() && (sc.tx != nil || !spec.PerNode || spec.Do.Read == nil):
+		return resp.ErrScriptPerNode
 	case writes && sc.readOnly:
 		return resp.ErrScriptWrites
 	case writes && sc.tx == nil:

@@ -122,7 +122,7 @@ func infoInScript(r *store.Reader, args [][]byte) resp.Value {
 			r.Used(), settings.MaxMemory, cmp.Or(settings.Policy, "noeviction")))
 	}
 	if text == nil {
-		return resp.Err(resp.ErrScriptCommand)
+		return resp.Err(resp.ErrScriptPerNode)
 	}
 	return resp.Verbatim(strings.Join(text, "\r\n"))
 }

@@ -27,8 +27,6 @@ const (
 	ErrLibraryTwice      = Error("ERR Invalid metadata value, name argument was given multiple times")
 	ErrLibraryNoName     = Error("ERR Library name was not given")
 	ErrLibraryName       = Error("ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one character long")
-	ErrLibraryLimit      = Error("ERR Error registering functions: the top-level code of the library uses too much time or memory")
-	ErrScriptTooLong     = Error("ERR script or library is longer than 1 MiB")
 	ErrNoFunctions       = Error("ERR No functions registered")
 	ErrFunctionKeys      = Error("ERR Bad number of keys provided")
 	ErrNoFunction        = Error("ERR Function not found")
@@ -74,6 +72,13 @@ func (n Template) With(arg string) Error {
 const (
 	// ErrScriptMemory is the reply to a script that was aborted because it used too much memory.
 	ErrScriptMemory = Error("ERR Script exceeded script-memory-limit and was rolled back")
+	// ErrScriptPerNode is the reply to a script that was aborted because it called a command that
+	// Redis allows in scripts, but whose reply is not the same on all nodes.
+	ErrScriptPerNode = Error("ERR Script called a command whose reply differs between nodes and was rolled back")
+	// ErrScriptTooLong is returned for source code that exceeds the size limit.
+	ErrScriptTooLong = Error("ERR script or library is longer than 1 MiB")
+	// ErrLibraryLimit is returned for a library that exceeds a limit while it is being loaded.
+	ErrLibraryLimit = Error("ERR Error registering functions: the top-level code of the library uses too much time or memory")
 	// ErrScriptThrottled is returned for a batch that contains a recently aborted script. The
 	// client's node retries the batch, so a client sees this error only if its connection is
 	// closing.
