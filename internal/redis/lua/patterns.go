@@ -5,7 +5,7 @@ import "strings"
 const (
 	maxCaptures = 32
 	// maxMatchDepth limits the matcher's recursion. Lua 5.1 has no such limit and instead overflows
-	// the C stack at a much greater depth.
+	// the C stack at a much greater depth. Exceeding the limit aborts the run with ErrMemory.
 	maxMatchDepth = 5000
 
 	matcherWork = 100 // cost of starting a search
@@ -79,7 +79,9 @@ func (m *matcher) fail(text string) int {
 // match matches pattern[p:] at subject offset s and returns the end of the match, or noMatch.
 func (m *matcher) match(s, p int) int {
 	if m.depth++; m.depth > maxMatchDepth {
-		return m.fail("pattern too complex")
+		m.state.memory.exceeded = true
+		m.state.abort()
+		return noMatch
 	}
 	end, more := s, true
 	for more && end != noMatch && p < len(m.pattern) {
