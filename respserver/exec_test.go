@@ -213,7 +213,7 @@ func TestExecInDoubt(t *testing.T) {
 	p.wantClosed()
 }
 
-// When local replies exceed their budget, only reports fail and every other command takes effect.
+// Once local replies exceed their budget, commands with long replies fail but the rest take effect.
 func TestLocalRepliesInMultiAreLimited(t *testing.T) {
 	t.Parallel()
 	const reports = 2000

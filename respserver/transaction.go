@@ -182,19 +182,17 @@ func (c *client) finishExec(s *step, elapsed time.Duration, slow *activity.Break
 }
 
 // localBudget limits the memory of a transaction's local replies. Once it is exhausted, a command
-// that reports on the node fails. A command with a short reply, such as SELECT, still takes effect.
+// whose reply is longer than the command itself is not run again. Commands with short replies, such
+// as SELECT, are not affected.
 type localBudget struct {
 	left    int64
-	refused []*command.Spec // commands that have exceeded the budget and are not run again
+	refused []*command.Spec
 }
 
-// charge returns reply, or an error if it does not fit.
-func (b *localBudget) charge(q *call, reply resp.Value) resp.Value {
-	if b.left -= reply.Memory(); b.left >= 0 || reply.Memory() <= int64(queuedSize(q.Args)) {
-		return reply
+func (b *localBudget) charge(q *call, reply resp.Value) {
+	if b.left -= reply.Memory(); b.left < 0 && reply.Memory() > int64(queuedSize(q.Args)) {
+		b.refused = append(b.refused, q.Spec)
 	}
-	b.refused = append(b.refused, q.Spec)
-	return resp.Err(resp.ErrReplyMemory)
 }
 
 // localInExec runs one of a transaction's local commands and returns its reply.
@@ -210,7 +208,8 @@ func (c *client) localInExec(q *call, muted bool, budget *localBudget) resp.Valu
 		return reply
 	}
 	late := len(c.replies.deferred)
-	reply := budget.charge(q, c.callLocal(&step{call: *q}))
+	reply := c.callLocal(&step{call: *q})
+	budget.charge(q, reply)
 	if !muted && reply.Kind() == resp.KindNone && len(c.replies.deferred) > late {
 		reply = c.replies.deferred[late]
 		c.replies.deferred = slices.Delete(c.replies.deferred, late, late+1)
