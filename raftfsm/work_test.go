@@ -116,10 +116,11 @@ func TestLimitsRollBackTheTransaction(t *testing.T) {
 		"a script":           {eval("eval", "redis.call('incr', 'n') while true do end"), resp.ErrWork},
 		"a read-only script": {eval("eval_ro", "while true do end"), resp.ErrWork},
 		"script memory":      {eval("eval", "return ('x'):rep(7e7)"), resp.ErrScriptMemory},
+		"pattern depth":      {eval("eval", "pcall(string.find, ('a'):rep(1e5), ('a?'):rep(1e5))"), resp.ErrScriptMemory},
 		"name size":          {repeat(1, "xgroup create k "+strings.Repeat("g", 513)+" 0 mkstream"), resp.ErrStreamName},
 		"name size, caught":  {eval("eval", "redis.pcall('xack', 'k', ('g'):rep(513), '1-1')"), resp.ErrStreamName},
 		"name size, RESTORE": {[]command.Request{newRequest(t, table, "restore", "k", "0", streamWithLongGroupName())}, resp.ErrStreamName},
-		"per-node reply":     {eval("eval", "redis.pcall('object', 'idletime', 'n')"), resp.ErrScriptPerNode},
+		"per-node reply":     {eval("eval", "redis.call('object', 'idletime', 'n')"), resp.ErrScriptPerNode},
 		"value size":         {repeat(1, tooLong), resp.ErrTooBig},
 		"value size, caught": {eval("eval", fmt.Sprintf("redis.pcall('setrange', 'k', %d, 'xx')", maxOffset)), resp.ErrTooBig},
 	} {
@@ -151,6 +152,14 @@ func TestRedisErrorsDoNotRollBackTheTransaction(t *testing.T) {
 	wantOutcomes(t, r.submit(transaction(nil, queue...)),
 		"*5\r\n"+ok+"-"+string(resp.ErrWrongType)+"\r\n-"+string(resp.ErrTooBig)+"\r\n:2\r\n"+tooMuch)
 	r.replay(table)
+}
+
+// Scripts probe for commands such as INFO replication, and continue if they are not available.
+func TestScriptCanCatchPerNodeError(t *testing.T) {
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
+	b := r.submit(newRequest(t, table, "eval", "redis.pcall('object', 'idletime', 'n') return redis.call('incr', 'n')", "0"))
+	wantOutcomes(t, b, ":1\r\n")
 }
 
 // A command with too many keys is rejected before it runs (P7).

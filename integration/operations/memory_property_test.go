@@ -119,8 +119,8 @@ func TestRandomCommandsStayWithinMemoryLimit(t *testing.T) {
 	}
 }
 
-// P7: a log that is far larger than memory-limit is not read into memory ahead of the state
-// machine, either by a node that replays it or by one that catches up, or by its master.
+// P7: a node stays within memory-limit while it replays a much larger log, catches up with that
+// log, or sends it to a follower.
 func TestLongLogStaysWithinMemoryLimit(t *testing.T) {
 	t.Parallel()
 	const limit, value = 96 << 20, 3 << 20

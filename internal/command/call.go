@@ -172,7 +172,7 @@ func (c *Call) abortAtLimit(r *store.Reader, err resp.Error) {
 	switch err {
 	case resp.ErrWork: // the meter knows whether work or memory has run out
 		r.Spend(max(r.Left()+1, 0))
-	case resp.ErrFunctionsFull, resp.ErrLibraryLimit, resp.ErrTooManyUsers, resp.ErrStreamName, resp.ErrScriptPerNode:
+	case resp.ErrFunctionsFull, resp.ErrLibraryLimit, resp.ErrTooManyUsers, resp.ErrStreamName:
 		r.Abort(err)
 	case resp.ErrTooBig: // the parser rejects sizes beyond Redis's own maximum
 		if c.Spec.Do.Check(c.Args) == nil {

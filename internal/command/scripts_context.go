@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 
@@ -227,6 +228,10 @@ func (sc *ScriptContext) runLimited(run func() (resp.Value, error)) (reply resp.
 		sc.r.Abort(exceeded)
 	case err != nil:
 		sc.r.Abort(resp.ErrWork)
+	// Redis would have continued. The call itself does not abort, because scripts use pcall to
+	// probe for such commands.
+	case reply.IsError() && bytes.HasPrefix(reply.Bytes(), []byte(resp.ErrScriptPerNode)):
+		sc.r.Abort(resp.ErrScriptPerNode)
 	}
 	return reply
 }

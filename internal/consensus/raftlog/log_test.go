@@ -245,7 +245,7 @@ func TestCorruptEntryExitsRaftGoroutine(t *testing.T) {
 }
 
 // Raft gets only the header of a command. Loading it later never yields a different entry.
-func TestHeadersAreLoadedUnlessReplaced(t *testing.T) {
+func TestLoadFailsIfEntryWasRemovedOrReplaced(t *testing.T) {
 	var failed error
 	s := mustOpen(t, WAL, t.TempDir(), &failed)
 	defer s.disk.Close()

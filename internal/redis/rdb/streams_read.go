@@ -30,8 +30,8 @@ const (
 // rawIDSize is the size of an ID that is stored as two big-endian integers.
 const rawIDSize = 16
 
-// ErrStreamName indicates a valid stream that Holdfast cannot represent. Its text describes the
-// value.
+// ErrStreamName is returned for a valid stream with a group or consumer name that is too long for
+// Holdfast. Its text is a noun phrase, which callers include in their own messages.
 var ErrStreamName = fmt.Errorf("stream with a group or consumer name longer than %d bytes", collection.MaxStreamName)
 
 // The costs of loading a stream, in nominal nanoseconds. Each also exceeds the bytes allocated.

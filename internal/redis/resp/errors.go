@@ -336,8 +336,8 @@ const (
 	ErrMasterDown = Error("MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry.")
 )
 
-// IsTooLarge reports whether err means that a request had no effect because of its work, memory or
-// size, so that its parts may succeed separately.
+// IsTooLarge reports whether err means that a request had no effect because it exceeded the work,
+// memory or size limit. Such a request may succeed if it is split.
 func IsTooLarge(err error) bool {
 	return errors.Is(err, ErrWork) || errors.Is(err, ErrRequestMemory) || errors.Is(err, ErrEntryTooBig)
 }

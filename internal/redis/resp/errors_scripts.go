@@ -72,9 +72,9 @@ func (n Template) With(arg string) Error {
 const (
 	// ErrScriptMemory is the reply to a script that was aborted because it used too much memory.
 	ErrScriptMemory = Error("ERR Script exceeded script-memory-limit and was rolled back")
-	// ErrScriptPerNode is the reply to a script that was aborted because it called a command that
-	// Redis allows in scripts, but whose reply is not the same on all nodes.
-	ErrScriptPerNode = Error("ERR Script called a command whose reply differs between nodes and was rolled back")
+	// ErrScriptPerNode is returned for a command that Redis allows in scripts, but whose reply is
+	// not the same on all nodes. A script that fails with this error is rolled back.
+	ErrScriptPerNode = ErrScriptCommand + ": its reply differs between nodes"
 	// ErrScriptTooLong is returned for source code that exceeds the size limit.
 	ErrScriptTooLong = Error("ERR script or library is longer than 1 MiB")
 	// ErrLibraryLimit is returned for a library that exceeds a limit while it is being loaded.
