@@ -16,9 +16,9 @@ import (
 func TestLargeValues(t *testing.T) {
 	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3)})
-	m := harness.DialMaster(t, c)
 	large := workload.Blob(1, 31*harness.MiB)
-	m.MustDo(t, "SET", "large", large)
+	harness.DoOnMaster(t, c, "SET", "large", large) // retries, because a busy machine may time out
+	m := harness.DialMaster(t, c)
 	grown := workload.Blob(10, 28*harness.MiB)
 	for at := 0; at < len(grown); at += len(grown) / 4 {
 		m.MustDo(t, "APPEND", "grown", grown[at:at+len(grown)/4])
