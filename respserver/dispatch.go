@@ -191,14 +191,17 @@ func (c *client) runLocal(s *step) {
 	c.replies.sendDeferred()
 }
 
-// localReplyLimit returns the memory that the reply to a local command, or to all local commands
-// of a transaction, may use. These commands are exempt from the work limit.
+// localReplyLimit returns the memory that the reply to a local command, or to the local commands of
+// all executing transactions, may use. These commands are exempt from the work limit.
 func (s *Server) localReplyLimit() int64 { return max(s.cfg.PendingBudget/2, 4<<20) }
 
-// canReplyTo reports whether there is memory for a reply to each of the given number of arguments.
-func (s *Server) canReplyTo(args int) bool {
-	const bytesPerReply = 256
-	return bytesPerReply*int64(args) <= s.localReplyLimit()
+// replyBytesPerArg estimates the reply memory of a command that builds one reply per argument.
+const replyBytesPerArg = 256
+
+// collectsReplies reports whether a local command may build a reply for each argument before it
+// sends any. WATCH has only one reply, and the subscription commands send theirs one by one.
+func collectsReplies(s *command.Spec) bool {
+	return !s.Has(command.FlagNoQueue) && !s.Has(command.FlagSubscribed)
 }
 
 // callLocal calls the handler of a local command, inside or outside a transaction. If the handler
@@ -215,8 +218,7 @@ func (c *client) callLocal(s *step) resp.Value {
 	switch {
 	case s.call.entry.clusterOnly && !c.cluster:
 		v = resp.Err(resp.ErrNoCluster)
-	// WATCH has only one reply, and the subscription commands send theirs one by one.
-	case !c.srv.canReplyTo(len(s.call.Args)-1) && !s.call.Spec.Has(command.FlagNoQueue) && !s.call.Spec.Has(command.FlagSubscribed):
+	case replyBytesPerArg*int64(len(s.call.Args)-1) > c.srv.localReplyLimit() && collectsReplies(s.call.Spec):
 		v = resp.Err(resp.ErrReplyMemory)
 	default:
 		v = s.call.Spec.Do.Local(c, s.call.Args)

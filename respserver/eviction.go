@@ -36,6 +36,8 @@ type sharedLimits struct {
 	requests atomic.Int64 // total memory of unexecuted requests
 	evicting sync.Mutex   // serializes evictForRequests and evictStalled
 
+	localReplies atomic.Int64 // total memory in all localBudgets
+
 	http, memory, unread, maxClients, patterns rateLimiter
 	purge                                      rateLimiter // for MEMORY PURGE
 }

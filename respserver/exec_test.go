@@ -230,5 +230,22 @@ func TestLocalRepliesInMultiAreLimited(t *testing.T) {
 	// The confirmations of a subscription cannot be dropped, so the transaction is discarded.
 	subscribe := "SUBSCRIBE" + strings.Repeat(" c", 10_000)
 	p.send("MULTI", "SET a 2", subscribe, subscribe, "EXEC", "GET a")
-	p.wantAll("OK", "QUEUED", "QUEUED", "!"+string(resp.ErrReplyMemory), "!"+string(resp.ExecAborted(resp.ErrReplyMemory)), "1")
+	p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "!"+string(resp.ExecAborted(resp.ErrReplyMemory)), "1")
+}
+
+// Transactions that execute at the same time share the budget for local replies.
+func TestLocalReplyBudgetIsShared(t *testing.T) {
+	t.Parallel()
+	r := start(t, func(c *respserver.Config) { c.PendingBudget = 1 << 20 })
+	large := "COMMAND DOCS" + strings.Repeat(" c", 10_000) // more than half the budget
+	p, q := r.dial(t), r.dial(t)
+	r.node.setHold(true)
+	p.send("MULTI", "SET a 1", large, "EXEC")
+	r.node.awaitHeld(t)
+	q.send("MULTI", large, "EXEC", "MULTI", "SELECT 1", "EXEC")
+	q.wantAll("OK", "QUEUED", "!"+string(resp.ExecAborted(resp.ErrReplyMemory)), "OK", "QUEUED", "[OK]")
+	r.node.release(command.Replied)
+	p.wantAll("OK", "QUEUED", "QUEUED", "[OK []]")
+	p.send("MULTI", large, "EXEC")
+	p.wantAll("OK", "QUEUED", "[[]]")
 }

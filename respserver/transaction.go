@@ -26,13 +26,13 @@ type transaction struct {
 	exec      command.Exec // the non-local commands, in the form that EXEC submits
 	db        int          // database of the next queued command
 	size      int          // memory of the queue, in bytes
-	localArgs int          // total number of arguments after the names of local commands
-	aborted   resp.Error   // if set, the reply to EXEC; commands are then no longer stored
-	hasLogged bool         // at least one command goes through the log
-	hasReads  bool         // at least one command reads the state
-	hasLocals bool         // at least one command is local
-	covered   bool         // the client receives invalidations for the keys that it reads
-	tracked   bool         // the keys read must be added to the tracking table
+	locals    localBudget
+	aborted   resp.Error // if set, the reply to EXEC; commands are then no longer stored
+	hasLogged bool       // at least one command goes through the log
+	hasReads  bool       // at least one command reads the state
+	hasLocals bool       // at least one command is local
+	covered   bool       // the client receives invalidations for the keys that it reads
+	tracked   bool       // the keys read must be added to the tracking table
 	// slot is the hash slot shared by a Redis Cluster client's keys, or command.NoSlot.
 	slot    int
 	slotErr error // set if the keys span several slots
@@ -50,7 +50,7 @@ const (
 // EXEC, so it names the first reason if that is a limit that Redis does not have.
 func (t *transaction) abort(reason error) {
 	reply := resp.ErrExecAbort
-	if errors.Is(reason, resp.ErrEntryTooBig) || errors.Is(reason, resp.ErrMemoryLimit) || errors.Is(reason, resp.ErrReplyMemory) {
+	if errors.Is(reason, resp.ErrEntryTooBig) || errors.Is(reason, resp.ErrMemoryLimit) {
 		reply = resp.ExecAborted(reason)
 	}
 	t.aborted = cmp.Or(t.aborted, reply)
@@ -66,7 +66,8 @@ func (t *transaction) add(q call, databases int) {
 	case command.RouteRead:
 		t.hasReads = true
 	case command.RouteLocal:
-		t.hasLocals, t.localArgs = true, t.localArgs+len(q.Args)-1
+		t.hasLocals = true
+		t.locals.args += len(q.Args) - 1
 		if q.entry.isSelect {
 			if db, err := parseDB(q.Args[1], databases); err == nil {
 				t.db = db
@@ -105,10 +106,7 @@ func (c *client) queue(s *step) {
 			c.reject(s.call.entry, resp.ErrEntryTooBig, s.muted)
 			return
 		}
-		if t.add(s.call, c.srv.runtimeConfig().Databases); !c.srv.canReplyTo(t.localArgs) {
-			c.reject(s.call.entry, resp.ErrReplyMemory, s.muted)
-			return
-		}
+		t.add(s.call, c.srv.runtimeConfig().Databases)
 		if c.cluster && t.slotErr == nil {
 			slot, _ := s.call.Spec.Slot(s.call.Args) // already validated
 			t.slot, t.slotErr = command.SameSlot(t.slot, slot)
@@ -155,12 +153,12 @@ func (c *client) finishExec(s *step, elapsed time.Duration, slow *activity.Break
 	if t.hasLocals {
 		all = make([]resp.Value, len(t.queue))
 	}
-	executing, budget := c.seg.executing, localBudget{left: c.srv.localReplyLimit()}
+	executing := c.seg.executing
 	c.seg.executing = true // a local command must not rerun the segment that contains its EXEC
 	for i := range t.queue {
 		q := &t.queue[i]
 		if q.Spec.Do.Route == command.RouteLocal {
-			all[i] = c.localInExec(q, s.muted, &budget)
+			all[i] = c.localInExec(q, s.muted, &t.locals)
 			continue
 		}
 		if len(replies) > 0 {
@@ -181,19 +179,24 @@ func (c *client) finishExec(s *step, elapsed time.Duration, slow *activity.Break
 	return resp.Array(all...)
 }
 
-// localBudget limits the memory of a transaction's local replies. Once it is exhausted, a command
-// whose reply is longer than the command itself is not run again. Commands with short replies, such
-// as SELECT, are not affected.
+// localBudget tracks the memory of the replies to a transaction's local commands. All transactions
+// that are executing share Server.localReplyLimit. Once it is exhausted, a command whose reply is
+// longer than the command itself is not run again. Commands with short replies, such as SELECT, are
+// not affected.
 type localBudget struct {
-	left    int64
+	args    int   // total number of arguments after the command names
+	used    int64 // bytes
 	refused []*command.Spec
 }
 
-func (b *localBudget) charge(q *call, reply resp.Value) {
-	if b.left -= reply.Memory(); b.left < 0 && reply.Memory() > int64(queuedSize(q.Args)) {
-		b.refused = append(b.refused, q.Spec)
-	}
+// charge adds n bytes and reports whether they fit. A small transaction always fits.
+func (b *localBudget) charge(s *Server, n int64) bool {
+	const alwaysFits = 4 << 10
+	b.used += n
+	return s.limits.localReplies.Add(n) <= s.localReplyLimit() || b.used <= alwaysFits
 }
+
+func (b *localBudget) release(s *Server) { s.limits.localReplies.Add(-b.used) }
 
 // localInExec runs one of a transaction's local commands and returns its reply.
 func (c *client) localInExec(q *call, muted bool, budget *localBudget) resp.Value {
@@ -209,7 +212,9 @@ func (c *client) localInExec(q *call, muted bool, budget *localBudget) resp.Valu
 	}
 	late := len(c.replies.deferred)
 	reply := c.callLocal(&step{call: *q})
-	budget.charge(q, reply)
+	if size := reply.Memory(); !budget.charge(c.srv, size) && size > int64(queuedSize(q.Args)) {
+		budget.refused = append(budget.refused, q.Spec)
+	}
 	if !muted && reply.Kind() == resp.KindNone && len(c.replies.deferred) > late {
 		reply = c.replies.deferred[late]
 		c.replies.deferred = slices.Delete(c.replies.deferred, late, late+1)
@@ -278,6 +283,13 @@ func exec(c *client, _ [][]byte) resp.Value {
 	c.endTransaction()
 	if t.aborted != "" {
 		return resp.Err(t.aborted)
+	}
+	if t.hasLocals {
+		defer t.locals.release(c.srv)
+		// SUBSCRIBE confirms each argument, and it is too late to reject it after the commit.
+		if !t.locals.charge(c.srv, replyBytesPerArg*int64(t.locals.args)) {
+			return resp.Err(resp.ExecAborted(resp.ErrReplyMemory))
+		}
 	}
 	t.covered, t.tracked = c.sess.track.covers(), c.sess.track.tracksReads()
 	for i := range t.queue {
