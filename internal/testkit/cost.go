@@ -57,8 +57,11 @@ type Auditor struct {
 // covers the cost. Noise can only inflate measurements, so Check retries a few times and uses the
 // minimum.
 func (a Auditor) Check(run func() (Cost, int64)) (best Cost, work int64, covered bool) {
-	const attempts = 5
+	const attempts, quickAttempts = 10, 3
 	for i := range attempts {
+		if i >= quickAttempts {
+			runtime.GC() // otherwise every attempt could be assisting the same collection
+		}
 		var cost Cost
 		if cost, work = run(); i == 0 {
 			best = cost
