@@ -35,7 +35,10 @@ func newPausing(t *testing.T) pausing {
 	p := pausing{paused: make(chan struct{}), resume: make(chan struct{})}
 	spec := &command.Spec{Name: "pause", Do: command.Handler{Route: command.RouteRead, Read: func(*store.Reader, [][]byte) resp.Value {
 		close(p.paused)
-		<-p.resume
+		select {
+		case <-p.resume:
+		case <-t.Context().Done(): // the test has failed
+		}
 		return resp.OK
 	}}}
 	p.pause = req(spec)
@@ -50,11 +53,14 @@ func newPausing(t *testing.T) pausing {
 func TestStepDownDuringApply(t *testing.T) {
 	r := newPausing(t)
 	inside := batch(set("a", "1"), r.pause, incr("n"), get("a"))
-	r.prop.Submit(inside)
-	<-r.paused
 	second, waiting := batch(set("b", fat)), batch(set("c", "1"))
-	r.prop.Submit(second)
-	eventually(t, "the second entry is in flight", func() bool { return r.prop.Stats().InFlight == 2 && r.loop.Pending() == 1 })
+	r.loop.Hold() // the Proposer sends nothing behind an entry that is slow to apply
+	for i, b := range []*command.Batch{inside, second} {
+		r.prop.Submit(b)
+		eventually(t, "the entry is in flight", func() bool { return r.loop.Pending() == i+1 })
+	}
+	r.loop.Release()
+	<-r.paused
 	r.prop.Submit(waiting)
 
 	r.prop.StepDown()
