@@ -311,6 +311,7 @@ func (op *geoSearchOp) membersInArea(r *store.Reader, z *collection.SortedSet) (
 		cost *= 2
 	}
 	for _, codes := range op.area.Ranges() {
+		r.Spend(seekWork)
 		for m := range z.From(z.Search(float64(codes.From), nil)) {
 			if m.Score >= float64(codes.To) {
 				break
