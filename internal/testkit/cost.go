@@ -24,16 +24,20 @@ func Measure(fn func()) Cost {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
-	read := func() Cost {
-		var t unix.Timespec
-		_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // cannot fail for this clock
+	allocated := func() int64 {
 		metrics.Read(sample)
-		return Cost{Bytes: int64(sample[0].Value.Uint64()), CPU: time.Duration(t.Nano())}
+		return int64(sample[0].Value.Uint64())
 	}
-	before := read()
+	bytes, start := allocated(), threadTime() // reading the metric is slow, so it is not timed
 	fn()
-	after := read()
-	return Cost{Bytes: after.Bytes - before.Bytes, CPU: after.CPU - before.CPU}
+	cpu := threadTime() - start
+	return Cost{Bytes: allocated() - bytes, CPU: cpu}
+}
+
+func threadTime() time.Duration {
+	var t unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // cannot fail for this clock
+	return time.Duration(t.Nano())
 }
 
 // Tolerances of the cost audit. Growing a slice allocates about five times its final size, and CPU
