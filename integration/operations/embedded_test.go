@@ -14,21 +14,24 @@ import (
 )
 
 // mappedKB returns the size of the process's mappings that hold slabs or files in dir. Slab
-// mappings are the ones for which huge pages are disabled.
+// mappings are the ones for which huge pages are disabled, except for the stacks of C threads and
+// the guard page before each of them.
 func mappedKB(t *testing.T, dir string) (total int) {
 	t.Helper()
 	smaps, err := os.ReadFile("/proc/self/smaps")
 	if err != nil {
 		t.Fatal(err)
 	}
-	size, inDir := 0, false
+	var size int
+	var inDir, guard, stack bool
 	for line := range strings.Lines(string(smaps)) {
 		switch words := strings.Fields(line); {
 		case !strings.HasSuffix(words[0], ":"):
 			inDir = strings.Contains(line, dir)
+			guard, stack = words[1] == "---p", guard && size <= 64
 		case words[0] == "Size:":
 			size, _ = strconv.Atoi(words[1])
-		case words[0] == "VmFlags:" && (inDir || strings.Contains(line, " nh")):
+		case words[0] == "VmFlags:" && (inDir || strings.Contains(line, " nh") && !guard && !stack):
 			total += size
 		}
 	}
