@@ -57,7 +57,7 @@ func TestStepDownDuringApply(t *testing.T) {
 	r.loop.Hold() // the Proposer sends nothing behind an entry that is slow to apply
 	for i, b := range []*command.Batch{inside, second} {
 		r.prop.Submit(b)
-		eventually(t, "the entry is in flight", func() bool { return r.loop.Pending() == i+1 })
+		eventually(t, "the entry is in flight", func() bool { return r.prop.Stats().InFlight == i+1 && r.loop.Pending() == i+1 })
 	}
 	r.loop.Release()
 	<-r.paused

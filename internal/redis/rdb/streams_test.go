@@ -180,7 +180,7 @@ func TestInvalidStreamsAreRejected(t *testing.T) {
 	long := "\x42\x01" + strings.Repeat("n", collection.MaxStreamName+1)
 	for _, name := range []string{"\x01g", "\x01c"} {
 		_, err := appendPayload(emptyStream(), withFooter(strings.Replace(handMade, name, long, 1)), math.MaxInt64)
-		if !errors.Is(err, rdb.ErrStreamName) {
+		if !errors.Is(err, rdb.ErrStreamName) || !strings.Contains(err.Error(), "longer than 512 bytes") {
 			t.Errorf("got %v for a long name", err)
 		}
 	}
