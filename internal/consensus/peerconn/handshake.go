@@ -124,9 +124,10 @@ var verdictMessages = map[Verdict]string{
 
 // RejectedError reports a verdict other than Accepted.
 type RejectedError struct {
-	Verdict       Verdict
-	Authenticated bool   // the remote node proved that it knows the secret
-	Cluster       string // the remote node's cluster ID
+	Verdict         Verdict
+	Authenticated   bool          // the remote node proved that it knows the secret
+	Cluster         string        // the remote node's cluster ID
+	ElectionTimeout time.Duration // the remote node's election timeout
 }
 
 // Transient reports whether the cause is expected to resolve without intervention.
@@ -215,7 +216,7 @@ func dialHandshake(conn net.Conn, key []byte, local Hello) (peer Hello, err erro
 	authenticated := hmac.Equal(response[1:], proof(key, labelAcceptor, hellos, response[:1]))
 	switch v := Verdict(response[0]); {
 	case v != Accepted:
-		return Hello{}, &RejectedError{Verdict: v, Authenticated: authenticated, Cluster: peer.Cluster}
+		return Hello{}, &RejectedError{Verdict: v, Authenticated: authenticated, Cluster: peer.Cluster, ElectionTimeout: peer.ElectionTimeout}
 	case !authenticated:
 		return Hello{}, &RejectedError{Verdict: BadSecret}
 	}

@@ -22,10 +22,14 @@ var ErrForeignCluster = errors.New("the data directory belongs to a different cl
 // ErrDuplicate is returned when a node stops because another running process is using its ID.
 var ErrDuplicate = errors.New("another process with this node's ID is running")
 
-// GracePeriod is how long a process is presumed alive after it was last seen. A node tolerates
-// being rejected as a duplicate for this long, so that a restarted node is not locked out by its
-// previous process.
-const GracePeriod = 3 * time.Second
+// MinGracePeriod is the minimum time that a node waits before it concludes that another process is
+// a duplicate or is down.
+const MinGracePeriod = 3 * time.Second
+
+// gracePeriod returns how long a node tolerates being rejected as a duplicate, and how long it
+// remembers a join request. The result exceeds both the contact window and the longest bootstrap
+// polling interval for the given election timeout.
+func gracePeriod(election time.Duration) time.Duration { return max(MinGracePeriod, 5*election) }
 
 // admission tracks which peers reject this node's connections. Only authenticated rejections count.
 // It is safe for concurrent use.
@@ -74,10 +78,12 @@ func (a *admission) rejected(p *roster.Peer, r *peerconn.RejectedError, members 
 			return ErrForeignCluster
 		}
 	case peerconn.Duplicate:
+		// The other process may be this node's predecessor. If its connections were never closed,
+		// the peer presumes it alive until the peer's own contact window has passed.
 		since, known := a.duplicates[p]
 		if !known {
 			a.duplicates[p] = now
-		} else if now-since > GracePeriod {
+		} else if now-since > gracePeriod(r.ElectionTimeout) {
 			return fmt.Errorf("%w: reported by node %s", ErrDuplicate, p.ID)
 		}
 	default:
@@ -124,7 +130,7 @@ type applicant struct {
 // Applicant returns the ID of an empty node that has recently asked to join this node while this
 // node was empty too, or "".
 func (n *Network) Applicant() string {
-	if last := n.applicant.Load(); last != nil && clock.Mono()-last.seen < GracePeriod {
+	if last := n.applicant.Load(); last != nil && clock.Mono()-last.seen < gracePeriod(n.host.ElectionTimeout) {
 		return last.id
 	}
 	return ""

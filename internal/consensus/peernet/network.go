@@ -159,7 +159,8 @@ func (n *Network) Admit(h peerconn.Hello) peerconn.Verdict {
 			n.applicant.Store(&applicant{h.From, clock.Mono()})
 		}
 		return clusters
-	case p != nil && !p.RecordHello(&h, n.host.Clock.Boot(), n.host.ContactWindow()):
+	// A notice may come from a node of another cluster that has the same ID as a member.
+	case p != nil && !foreign(own, h.Cluster) && !p.RecordHello(&h, n.host.Clock.Boot(), n.host.ContactWindow()):
 		return peerconn.Duplicate
 	case (h.Kind == KindSecret || h.Kind == KindRaft || h.Kind == KindProbe || h.Kind == KindMember) && n.host.Raft() == nil:
 		return peerconn.NotReady
@@ -236,13 +237,16 @@ func (n *Network) Responder(response func(hello *peerconn.Hello, request []byte)
 func checkClusters(own, other, kind string) peerconn.Verdict {
 	switch {
 	case kind == KindNotice:
-	case own != "" && other != "" && own != other:
+	case foreign(own, other):
 		return peerconn.WrongCluster
 	case (own == "" || other == "") && kind != KindBootstrap && (own == "" || kind != KindMember):
 		return peerconn.NoCluster
 	}
 	return peerconn.Accepted
 }
+
+// foreign reports whether two nodes are known to belong to different clusters.
+func foreign(own, other string) bool { return own != "" && other != "" && own != other }
 
 // Gossip is state that a node must receive before it exchanges anything else with a peer, including
 // log entries. It is sent in the handshake. Implementations must be safe for concurrent use.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/consensus/leadership"
 	"github.com/holdfast/holdfast/internal/consensus/peernet"
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -230,6 +231,58 @@ func TestSecondProcessWithSameIDStops(t *testing.T) {
 		second.stopsWith(t, peernet.ErrDuplicate)
 		c.put("k2", "v")
 		c.awaitValue(first, "k2", "v")
+	})
+}
+
+// After a power failure, the peers presume the old process alive for a time that depends on their
+// election timeout. A node that restarts sooner waits for that time to pass, even if its own
+// election timeout is now shorter.
+func TestRestartedNodeIsNotADuplicate(t *testing.T) {
+	t.Parallel()
+	const long = 4 * time.Second
+	for _, own := range []time.Duration{long, testElection} {
+		t.Run(own.String(), func(t *testing.T) {
+			t.Parallel()
+			simulate(t, func(t *testing.T) {
+				c := startCluster(t, func(cfg *raftnode.Config) { cfg.ElectionTimeout = long })
+				m := c.others(c.leader())[0]
+				c.put("k", "v")
+				c.awaitValue(m, "k", "v")
+				id := m.id
+				c.wires.isolate(id, c.ids...) // the peers never see the connections close
+				c.kill(id)
+				m.id, c.tweak = "new route", nil
+				m.cfg.Dial, m.cfg.ElectionTimeout = c.wires.dialer(m.id), own
+				c.start(id)
+				c.put("k", "w")
+				c.awaitValue(m, "k", "w")
+			})
+		})
+	}
+}
+
+// A node sends notices to an address that another cluster has taken over. That cluster does not
+// mistake the sender for its own member with the same ID.
+func TestNoticeDoesNotClaimANodeID(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		old := startCluster(t, nil)
+		old.put("k", "old")
+		old.kill("n2")
+		old.kill("n3")
+		c := emptyCluster(t)
+		c.wires = old.wires
+		n1 := c.listed(nil).members["n1"]
+		n1.cfg.Bind = old.members["n3"].cfg.Bind
+		n1.cfg.Peers[0].Addr = n1.cfg.Bind
+		c.startAll().put("k", "v")
+		c.kill("n2")
+		old.start("n2")
+		pause(10 * testElection)
+		n2 := c.start("n2")
+		pause(2 * peernet.MinGracePeriod)
+		c.put("k", "w")
+		c.awaitValue(n2, "k", "w")
 	})
 }
 

@@ -56,6 +56,20 @@ func (c *testCluster) wipe(id, next string) *member {
 	return m
 }
 
+// A node that is waiting for a second node notices that node's join requests, even if the polling
+// interval is long.
+func TestSecondNodeIsNoticedWithLongElectionTimeout(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := unlistedCluster(t, true, "n2")
+		c.tweak = func(cfg *raftnode.Config) { cfg.ElectionTimeout = 8 * time.Second }
+		first := c.start("n1")
+		pause(500 * time.Millisecond) // each request then arrives just after n1 has polled
+		c.start("n2")
+		c.eventually("n1 bootstraps", func() bool { return len(first.node.View().Members) > 0 })
+	})
+}
+
 // P1: a single node's writes are replicated to two nodes that join it. After that, any one node may
 // fail, and the nodes can restart without a configured peer list.
 func TestSingleNodeGrows(t *testing.T) {

@@ -137,7 +137,7 @@ func (m *Changer) Hold(ctx context.Context) (release func(), err error) {
 func (m *Changer) Readmit(ctx context.Context, id, addr, former string) (term uint64, added roster.Configuration, err error) {
 	err = m.change(ctx, func(c *change) error {
 		if _, member := roster.Find(c.Members, former); member {
-			if p := m.cfg.Roster.Peer(former); p != nil && p.AnsweredWithin(max(peernet.GracePeriod, m.cfg.Host.ContactWindow())) {
+			if p := m.cfg.Roster.Peer(former); p != nil && p.AnsweredWithin(max(peernet.MinGracePeriod, m.cfg.Host.ContactWindow())) {
 				return fmt.Errorf("%s was reachable a moment ago: waiting to confirm that it is down before replacing it", former)
 			}
 			m.cfg.Host.Log.Warn("member returned with an empty disk; removing and re-adding it", "member", former, "node", id, "addr", addr)

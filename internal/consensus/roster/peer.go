@@ -112,7 +112,11 @@ func (p *Peer) RecordHello(h *peerconn.Hello, now, maxAge time.Duration) bool {
 	if last.seen != 0 && last.instance != h.Instance && now-last.seen < maxAge {
 		return false
 	}
-	p.mu.alive = process{h.Instance, now}
+	// A handshake can complete while a process is shutting down, so a hello must not mark a
+	// disconnected process as alive again. Only Touch does that.
+	if last.seen != 0 || last.instance != h.Instance {
+		p.mu.alive = process{h.Instance, now}
+	}
 	if peerconn.ValidAddr(h.Addr) {
 		p.mu.advertised = h.Addr
 	}

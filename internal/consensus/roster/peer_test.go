@@ -41,6 +41,9 @@ func TestOneProcessPerNodeID(t *testing.T) {
 		t.Error("another process's disconnect freed the ID")
 	}
 	p.Disconnected(a.Instance)
+	if !p.RecordHello(a, time.Second+maxAge, maxAge) { // a handshake that completes during shutdown
+		t.Error("the process was rejected after a disconnect")
+	}
 	if !p.RecordHello(b, time.Second+3*maxAge/2, maxAge) || p.Address() != "b:1" {
 		t.Error("the ID was not freed by a disconnect")
 	}
