@@ -20,8 +20,8 @@ func clientGetName(c *client, _ [][]byte) resp.Value {
 }
 
 func clientSetName(c *client, args [][]byte) resp.Value {
-	if err := checkLabel(args[2], resp.ErrClientName); err != nil {
-		return resp.Err(err)
+	if !validLabel(args[2]) {
+		return resp.Err(resp.ErrClientName)
 	}
 	c.info.update(func(p *clientAttrs) { p.name = string(args[2]) })
 	return resp.OK
@@ -31,15 +31,27 @@ func clientSetName(c *client, args [][]byte) resp.Value {
 // in memory.
 const maxLabel = 1 << 10
 
-// checkLabel checks that b is short enough and can appear in a CLIENT LIST line.
-func checkLabel(b []byte, errBadChars error) error {
-	switch {
-	case len(b) > maxLabel:
+// setsLabel reports whether a command can set a client or library name.
+func setsLabel(s *command.Spec) bool {
+	return slices.Contains([]string{helloName, "client|setname", "client|setinfo"}, s.FullName())
+}
+
+// checkLabelLength is the precheck for maxLabel.
+func checkLabelLength(_ *client, e *entry, args [][]byte) error {
+	label := args[len(args)-1]
+	if e.name == helloName {
+		g, _ := parseHello(args) // the handler reports syntax errors
+		label = g.name
+	}
+	if len(label) > maxLabel {
 		return resp.ErrClientAttrTooLong
-	case slices.ContainsFunc(b, func(ch byte) bool { return ch < '!' || ch > '~' }):
-		return errBadChars
 	}
 	return nil
+}
+
+// validLabel reports whether b can appear in a CLIENT LIST line.
+func validLabel(b []byte) bool {
+	return !slices.ContainsFunc(b, func(ch byte) bool { return ch < '!' || ch > '~' })
 }
 
 func clientSetInfo(c *client, args [][]byte) resp.Value {
@@ -53,8 +65,8 @@ func clientSetInfo(c *client, args [][]byte) resp.Value {
 	default:
 		return resp.Err(resp.UnrecognizedOption.With(resp.RedactOption(args[2])))
 	}
-	if err := checkLabel(args[3], resp.SpecialCharacters(option)); err != nil {
-		return resp.Err(err)
+	if !validLabel(args[3]) {
+		return resp.Err(resp.SpecialCharacters(option))
 	}
 	c.info.update(set)
 	return resp.OK

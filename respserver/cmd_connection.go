@@ -150,8 +150,8 @@ func hello(c *client, args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	if err := checkLabel(g.name, resp.ErrClientName); err != nil {
-		return resp.Err(err)
+	if !validLabel(g.name) {
+		return resp.Err(resp.ErrClientName)
 	}
 	if g.auth {
 		if err := c.authenticate(g.user, g.password); err != nil {
@@ -203,7 +203,7 @@ func ConnectionSpecs() []*command.Spec {
 	authSpec := connectionSpec("auth", -2, always, "1.0.0", auth).WithDocs("[username] password", "Authenticates the connection.")
 	authSpec.Complexity = "O(N) where N is the number of passwords defined for the user"
 	authSpec.Secret = func([][]byte, int) bool { return true }
-	helloSpec := connectionSpec("hello", -1, always, "6.0.0", hello)
+	helloSpec := connectionSpec(helloName, -1, always, "6.0.0", hello)
 	helloSpec.Syntax = "[protover [AUTH username password] [SETNAME clientname]]"
 	helloSpec.Summary = "Negotiates the protocol version and returns server information."
 	helloSpec.Secret = func(args [][]byte, i int) bool {

@@ -1,6 +1,7 @@
 package respserver_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -231,6 +232,37 @@ func TestLocalRepliesInMultiAreLimited(t *testing.T) {
 	subscribe := "SUBSCRIBE" + strings.Repeat(" c", 10_000)
 	p.send("MULTI", "SET a 2", subscribe, subscribe, "EXEC", "GET a")
 	p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "!"+string(resp.ExecAborted(resp.ErrReplyMemory)), "1")
+}
+
+// A connection command that exceeds a limit discards its transaction, and EXEC names the limit.
+func TestNameAndPrefixLimitsDiscardTheTransaction(t *testing.T) {
+	t.Parallel()
+	p := startFullStack(t).dialRESP3(t)
+	long := strings.Repeat("x", 1025)
+	track := func(group string) string {
+		line := []string{"CLIENT TRACKING ON BCAST"}
+		for i := range 400 {
+			line = append(line, fmt.Sprintf("PREFIX %s%03d", group, i))
+		}
+		return strings.Join(line, " ")
+	}
+	p.want(track("a"), "OK")
+	for _, test := range []struct {
+		before, command string
+		want            resp.Error
+	}{
+		{"PING", "CLIENT SETNAME " + long, resp.ErrClientAttrTooLong},
+		{"PING", "CLIENT SETINFO LIB-VER " + long, resp.ErrClientAttrTooLong},
+		{"PING", "HELLO 3 SETNAME " + long + " AUTH default x", resp.ErrClientAttrTooLong},
+		{"PING", "CLIENT TRACKING ON BCAST PREFIX " + long, resp.ErrPrefixTooLong},
+		{track("b"), track("c"), resp.ErrTooManyPrefixes},
+	} {
+		p.send("MULTI", "SET k v", test.before, test.command, "EXEC", "EXISTS k")
+		p.wantAll("OK", "QUEUED", "QUEUED", "!"+string(test.want), "!"+string(resp.ExecAborted(test.want)), ":0")
+	}
+	p.send("MULTI", "CLIENT TRACKING OFF", track("b"), track("c"), "EXEC")
+	p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "[OK OK OK]")
+	p.want("HELLO 3 AUTH nobody "+long, "!"+string(resp.ErrWrongPass)) // a password is not a name
 }
 
 // Transactions that execute at the same time share the budget for local replies.

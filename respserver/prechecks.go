@@ -41,6 +41,10 @@ var prechecks = [...]struct {
 		return s.Do.Route == command.RouteWrite || s.Do.Route == command.RouteReplicated
 	}},
 	{checkClusterRules, func(s *command.Spec) bool { return s.ClusterCheck != nil }},
+	// Redis does not have these limits. If the handlers enforced them, a command would fail only
+	// after the rest of its transaction had committed.
+	{checkLabelLength, setsLabel},
+	{checkPrefixLimits, func(s *command.Spec) bool { return s.FullName() == trackingName }},
 }
 
 func prechecksFor(s *command.Spec) []precheck {

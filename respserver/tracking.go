@@ -203,6 +203,29 @@ const (
 	maxPrefixes = 1024
 )
 
+// checkPrefixLimits is the precheck for maxPrefix and maxPrefixes. In a transaction, it takes the
+// commands that are already queued into account.
+func checkPrefixLimits(c *client, _ *entry, args [][]byte) error {
+	var call trackingArgs
+	_ = call.parse(args[3:], func(int64) bool { return true }) // the handler reports syntax errors
+	have, _, _ := c.srv.tracking.Tracking(c.id)
+	total := len(have.Prefixes) + len(call.prefixes)
+	if c.tx != nil {
+		total += c.tx.prefixes
+		if len(args) == 3 && command.IsKeyword(args[2], "OFF") {
+			total = 0
+		}
+		c.tx.prefixes = total - len(have.Prefixes)
+	}
+	switch {
+	case total > maxPrefixes:
+		return resp.ErrTooManyPrefixes
+	case slices.ContainsFunc(call.prefixes, func(p string) bool { return len(p) > maxPrefix }):
+		return resp.ErrPrefixTooLong
+	}
+	return nil
+}
+
 // maxTrackingBytes limits the memory of the tracking table and, separately, of all clients' queued
 // invalidations and prefixes. Config.PendingBudget applies instead if it is lower.
 const maxTrackingBytes = 256 << 20
@@ -323,19 +346,13 @@ func (t *trackingArgs) validate(was *trackOptions, prefixes []string) error {
 	case want.optIn && was.optOut, want.optOut && was.optIn:
 		return resp.ErrSwitchOpt
 	case want.broadcast:
-		return checkPrefixes(t.prefixes, prefixes)
+		return checkOverlap(t.prefixes, prefixes)
 	}
 	return nil
 }
 
-func checkPrefixes(prefixes, have []string) error {
-	if len(have)+len(prefixes) > maxPrefixes {
-		return resp.ErrTooManyPrefixes
-	}
+func checkOverlap(prefixes, have []string) error {
 	for i, p := range prefixes {
-		if len(p) > maxPrefix {
-			return resp.ErrPrefixTooLong
-		}
 		if other, found := findOverlap(p, have); found {
 			return resp.PrefixOverlap(p, "an existing", other)
 		}

@@ -26,6 +26,7 @@ type transaction struct {
 	exec      command.Exec // the non-local commands, in the form that EXEC submits
 	db        int          // database of the next queued command
 	size      int          // memory of the queue, in bytes
+	prefixes  int          // net number of tracking prefixes that the queued commands add
 	locals    localBudget
 	aborted   resp.Error // if set, the reply to EXEC; commands are then no longer stored
 	hasLogged bool       // at least one command goes through the log
@@ -46,11 +47,15 @@ const (
 	defaultQueueLimit = 64 << 20
 )
 
+// limitErrors lists the errors for limits that are checked when a command is queued and that Redis
+// does not have.
+var limitErrors = []error{resp.ErrEntryTooBig, resp.ErrMemoryLimit, resp.ErrClientAttrTooLong, resp.ErrPrefixTooLong, resp.ErrTooManyPrefixes}
+
 // abort makes EXEC fail because a command was rejected. Libraries often report only the reply to
-// EXEC, so it names the first reason if that is a limit that Redis does not have.
+// EXEC, so it names the first reason if that is one of limitErrors.
 func (t *transaction) abort(reason error) {
 	reply := resp.ErrExecAbort
-	if errors.Is(reason, resp.ErrEntryTooBig) || errors.Is(reason, resp.ErrMemoryLimit) {
+	if slices.ContainsFunc(limitErrors, func(limit error) bool { return errors.Is(reason, limit) }) {
 		reply = resp.ExecAborted(reason)
 	}
 	t.aborted = cmp.Or(t.aborted, reply)
@@ -250,9 +255,11 @@ func (w *watchList) missing(db int, keys [][]byte) (names [][]byte, size int) {
 }
 
 const (
-	execName    = "exec"
-	cachingName = "client|caching"
-	touchName   = "touch"
+	execName     = "exec"
+	helloName    = "hello"
+	cachingName  = "client|caching"
+	trackingName = "client|tracking"
+	touchName    = "touch"
 )
 
 func multi(c *client, _ [][]byte) resp.Value {
