@@ -219,7 +219,7 @@ func TestLocalRepliesInMultiAreLimited(t *testing.T) {
 	t.Parallel()
 	const reports = 2000
 	p := start(t, func(c *respserver.Config) { c.PendingBudget = 1 << 20 }).dial(t)
-	queue := append(slices.Repeat([]string{"COMMAND DOCS"}, reports), "SELECT 1", "SET a 1")
+	queue := append(slices.Repeat([]string{"COMMAND LIST"}, reports), "SELECT 1", "SET a 1")
 	p.want("MULTI", "OK")
 	p.send(queue...)
 	p.wantAll(slices.Repeat([]string{"QUEUED"}, len(queue))...)
