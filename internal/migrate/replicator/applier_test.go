@@ -1,6 +1,7 @@
 package replicator_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"strings"
@@ -22,14 +23,21 @@ func TestExpensiveCommandsAreAppliedOnce(t *testing.T) {
 	testkit.MustDial(t, addr).MustDo(t, "EVAL", "for i = 1, 1000 do redis.call('SADD', 's', 'member' .. i) end", "0")
 	run(t, addr, "RPUSH list a", "XADD queue 1 f v")
 	c := following(t, primacy.Redis, addr)
+	const halfLimit, overLimit = 50, 100 // number of times that the set is read
+	intersect := func(to string, times int) string { return "sinterstore " + to + strings.Repeat(" s", times) }
+	for times, want := range map[int]bool{halfLimit: false, overLimit: true} {
+		args := bytes.Fields([]byte(intersect("a", times)))
+		if reply := c.apply(args); reply.IsError() != want {
+			t.Fatalf("reading the set %d times returns %s; adjust the sizes to the work limit", times, reply.Append(nil, 2))
+		}
+	}
+	c.apply(bytes.Fields([]byte("del a")))
 	ctx, cancel := context.WithCancel(t.Context())
 	var updates sync.WaitGroup
 	updates.Go(func() {
 		for c.Update(ctx, func(*store.Import) error { return nil }) == nil {
 		}
 	})
-	const overLimit, halfLimit = 2500, 1300 // number of times that the set is read
-	intersect := func(to string, times int) string { return "SINTERSTORE " + to + strings.Repeat(" s", times) }
 	run(t, addr, "INCR n", intersect("a", overLimit), "INCR n",
 		"MULTI", "INCR n", intersect("b", halfLimit), intersect("c", halfLimit), "DEL list", "PEXPIREAT b "+expireTime,
 		"XGROUP CREATE queue g 0", "EXEC", "INCR n")
