@@ -67,7 +67,8 @@ func eventually(t *testing.T, what string, cond func() error) {
 	testkit.Eventually(t, harness.Timeout, what, cond)
 }
 
-// start starts the nodes that are not running, and waits for a master.
+// start starts the nodes that are not running, and waits until there is a master and all nodes have
+// caught up with it.
 func (s *site) start() {
 	s.t.Helper()
 	for _, n := range s.Nodes {
@@ -76,6 +77,13 @@ func (s *site) start() {
 		}
 	}
 	s.master()
+	for _, n := range s.Nodes {
+		eventually(s.t, n.ID+" has caught up", func() error {
+			r, err := s.query(n, "INFO", "persistence")
+			loading := testkit.ParseInfo(string(r.Text))["loading"]
+			return testkit.Check(loading == "0", "got loading:%s, %v", loading, err)
+		})
+	}
 }
 
 func (s *site) kill() {
