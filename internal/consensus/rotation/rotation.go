@@ -226,10 +226,7 @@ func (s *Rotator) send(ctx context.Context, id string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendSecretsTimeout)
 	defer cancel()
-	if err := s.cfg.Host.Hooks.Partitioned(id); err != nil {
-		return err
-	}
-	c, err := s.cfg.Net.Connect(ctx, p.Address(), id, peernet.KindSecret)
+	c, err := s.cfg.Net.Dial(ctx, p, peernet.KindSecret)
 	if err != nil {
 		return err
 	}
