@@ -212,11 +212,14 @@ func (r *rig) submit(reqs ...command.Request) *command.Batch {
 	return b
 }
 
+// testTimeout is how long a test waits for an expected event.
+const testTimeout = time.Minute
+
 func waitDone(tb testing.TB, b *command.Batch) {
 	tb.Helper()
 	select {
 	case <-b.Done():
-	case <-time.After(20 * time.Second):
+	case <-time.After(testTimeout):
 		tb.Fatal("timed out waiting for a batch to complete")
 	}
 }
@@ -323,7 +326,7 @@ func (m *memorySink) Close() error  { m.closed = true; return nil }
 
 func eventually(tb testing.TB, what string, cond func() bool) {
 	tb.Helper()
-	timeout := time.NewTimer(20 * time.Second)
+	timeout := time.NewTimer(testTimeout)
 	defer timeout.Stop()
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()

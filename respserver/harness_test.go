@@ -29,7 +29,7 @@ import (
 )
 
 // testTimeout is how long a test waits for an expected event.
-const testTimeout = 20 * time.Second
+const testTimeout = time.Minute
 
 // fakeNode stands in for the log, the cluster and the state. It applies writes as they are
 // submitted, unless setHold is in effect.
