@@ -104,9 +104,10 @@ func (s *State) MistakenForMaster(now time.Duration) bool {
 
 // ForwardTarget returns the node to forward commands to. leader is the master that is reported to
 // clients, or "" if there is none, and term is the current term. A successor starts accepting
-// forwarded commands before it is reported to clients.
+// forwarded commands before it is reported to clients, and possibly before this node has noticed
+// that it is no longer the leader.
 func (s *State) ForwardTarget(leader string, term uint64) string {
-	if leader == "" && s.Successor.Term >= term {
+	if (leader == "" || leader == s.Self) && s.Successor.Term >= term {
 		return s.Successor.ID
 	}
 	return leader
