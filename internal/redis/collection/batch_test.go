@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // Applying changes as a batch has the same result as applying them individually.
 func TestBatchesMatchIndividualChanges(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	var hash, set, sorted Body
 	same := func(what string, got, want Body) {
 		t.Helper()

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"unsafe"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // version is a Body together with its model: a twin that has had the same changes applied through
@@ -47,7 +49,7 @@ func TestEditsMatchModel(t *testing.T) {
 	for name, k := range map[string]kind{"list": items, "hash": fields, "set": members, "sorted set": scored} {
 		t.Run(name, func(t *testing.T) {
 			defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-			m := &editModel{t: t, rnd: random(t), kind: k, unreadable: unreadable[:10]}
+			m := &editModel{t: t, rnd: testkit.Rand(t), kind: k, unreadable: unreadable[:10]}
 			m.commit()
 			for _, m.limit = range []int{70, 3, 300, 3000, 100, 1500} {
 				for range len(phases()) * 150 {
@@ -304,7 +306,7 @@ func TestEditsDoNotCopyBlocks(t *testing.T) {
 	const rounds, limit = 5000, 1500 // copying the paths would take about 12 KB
 	for _, perSavepoint := range []int{1, 100, 3 * rounds} {
 		body, names := numberedSet(10_000)
-		rnd := random(t)
+		rnd := testkit.Rand(t)
 		var log Log
 		var before, after runtime.MemStats
 		for i := range 2 * rounds {
@@ -331,7 +333,7 @@ func TestEditsDoNotCopyBlocks(t *testing.T) {
 func TestFullLogRollsBack(t *testing.T) {
 	const n = 30_000
 	want, names := numberedSet(n)
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	var log Log
 	edit := func(b Body, score func(i int) int) Body {
 		for i, name := range names {

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 func fieldNames(b Body) (names []string) {
@@ -24,7 +26,7 @@ func listpackField(i int) Field {
 // A hash keeps insertion order up to Redis's limits. Beyond them, the order of insertion does not
 // affect the contents.
 func TestInsertionOrderEndsAtTheLimits(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	longer := listpackField(0)
 	longer.Value = make([]byte, 65)
 	for what, extra := range map[string]Field{"field": {Name: []byte("new")}, "byte": longer} {
@@ -74,7 +76,7 @@ func changeAround(rnd *rand.Rand, b Body, n int) Body {
 // P6: however often a hash crosses the limits, it can be rebuilt from its fields, as from a
 // snapshot or a DUMP payload, or from the previous version and HashChanges, as on a standby.
 func TestHashesCanBeRebuiltAcrossTheLimits(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	for _, n := range []int{3, 100, MaxSmallFields} {
 		var body Body
 		for step := range 600 {
@@ -117,7 +119,7 @@ func hasField(h *Hash, f Field) bool {
 // between, or becomes small and then large again.
 func TestHashScanSurvivesTheLimits(t *testing.T) {
 	const stay = MaxSmallFields - 10
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	for range 20 {
 		var body Body
 		resize := func(n int) {

@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // Bulk loading produces the same collection as inserting one element at a time, and detects
 // duplicate names.
 func TestLoadMatchesIndividualInserts(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	for _, n := range []int{0, 1, 20, 64, 65, 3000} {
 		fields, members, names := make([]Field, n), make([]Member, n), make([][]byte, n)
 		h, s, z := HashOf(Body{}, seed), SetOf(Body{}, seed), SortedSetOf(Body{}, seed)

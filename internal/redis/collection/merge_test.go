@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // randomSets returns up to five overlapping sets of very different sizes, with a map-based model of
@@ -26,7 +28,7 @@ func randomSets(rnd *rand.Rand) (sets []Set, models []map[string]bool) {
 // Union, Intersection and Difference match a map-based model. Bulk-loading their result yields the
 // same set as adding the members individually.
 func TestSetOperationsMatchModel(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	for range 300 {
 		sets, models := randomSets(rnd)
 		all := map[string]bool{}
@@ -69,7 +71,7 @@ func TestSetOperationsMatchModel(t *testing.T) {
 
 // A bulk-loaded list can be modified and indexed like any other.
 func TestFilledListsCanBeChanged(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	for _, n := range []int{0, 1, 64, 65, 5000, 70_000} {
 		items := make([][]byte, n)
 		for i := range items {

@@ -4,13 +4,15 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // SearchName finds the right index if the names are in order. Otherwise, its result still does not
 // depend on block boundaries, which differ between nodes (P6).
 func TestSearchNameDependsOnlyOnTheContents(t *testing.T) {
 	const n = 3000
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	name := func(i int) []byte { return fmt.Appendf(nil, "%05d", i) }
 	for scores, score := range map[string]func(i int) int{
 		"equal": func(int) int { return 1 }, "ascending": func(i int) int { return i / 3 }, "random": func(int) int { return rnd.IntN(50) },

@@ -8,10 +8,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 func TestStreamIDEncodingPreservesOrder(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	half := func() uint64 { return rnd.Uint64() >> rnd.IntN(65) }
 	for range 10_000 {
 		a, b := StreamID{half(), half()}, StreamID{half(), half()}
@@ -138,7 +140,7 @@ func describeStream(s *Stream) (lines []string) {
 
 // Edits agree with a model, do not affect shared versions, and can be rolled back.
 func TestStreamMatchesModel(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	m := streamModel{entries: map[StreamID]string{}, groups: map[string]*groupModel{}}
 	var body, shared Body
 	var log Log

@@ -10,7 +10,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 const seed = 7
@@ -75,14 +76,6 @@ func size(rnd *rand.Rand) int {
 	return rnd.IntN(20)
 }
 
-// random returns a random number generator and logs its seed.
-func random(t *testing.T) *rand.Rand {
-	t.Helper()
-	n := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", n)
-	return rand.New(rand.NewPCG(n, 0))
-}
-
 // phases returns a sequence of target sizes that makes trees grow and shrink.
 func phases() []int {
 	if testing.Short() {
@@ -93,7 +86,7 @@ func phases() []int {
 
 // A hash behaves like a map-based model, and modifying it does not affect earlier versions.
 func TestHashMatchesModel(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	model := map[string]Field{}
 	var body, old Body
 	var before map[string]Field
@@ -175,7 +168,7 @@ func TestHashMatchesModel(t *testing.T) {
 
 // A list behaves like a slice-based model.
 func TestListMatchesModel(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	var model []string
 	var body Body
 	for phase, limit := range phases() {
@@ -253,7 +246,7 @@ func deleteSome(rnd *rand.Rand, l *List, model []string, from int) []string {
 
 // A sorted set keeps its members in order and finds them by name and by score.
 func TestSortedSetMatchesModel(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	model := map[string]float64{}
 	var body Body
 	for phase, limit := range phases() {
@@ -322,7 +315,7 @@ func TestSortedSetMatchesModel(t *testing.T) {
 
 // Earlier versions are unaffected by later changes. The model is a copy of a map.
 func TestEarlierVersionsAreImmutable(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	type version struct {
 		body   Body
 		scores map[string]float64
@@ -364,7 +357,7 @@ func TestEarlierVersionsAreImmutable(t *testing.T) {
 // A member that exists throughout a scan is visited exactly once, despite inserts and deletes
 // between calls.
 func TestScanVisitsEachOnce(t *testing.T) {
-	rnd := random(t)
+	rnd := testkit.Rand(t)
 	for _, stay := range []int{0, 1, 50, 64, 65, 1000} {
 		s, z := SetOf(Body{}, seed), SortedSetOf(Body{}, seed)
 		for i := range stay {
