@@ -36,7 +36,8 @@ func newCanaries() (p canaries, names map[string]string) {
 		"key": &p.key, "value": &p.value, "secret": &p.secret, "next secret": &p.nextSecret, "password": &p.password,
 		"new password": &p.newPassword, "masterauth": &p.masterAuth, "wrong password": &p.wrongPassword, "argument": &p.argument,
 	} {
-		*field = "planted" + rand.Text()
+		// Without digits, a secret is hardest to tell from the name of an option.
+		*field = strings.NewReplacer("2", "A", "3", "B", "4", "C", "5", "D", "6", "E", "7", "F").Replace(rand.Text())
 		names[name] = *field
 	}
 	return p, names

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -202,16 +203,17 @@ func Redact(name []byte) []byte {
 	return append(slices.Clip(name[:cmp.Or(end, redactKeepLen)]), '*')
 }
 
-// RedactOption redacts arg unless it looks like an option or subcommand name. The result may alias
-// arg.
+// RedactOption redacts arg unless it looks like the name of an option, subcommand or directive:
+// short words of letters in one case, joined by hyphens or underscores. Checking only the alphabet
+// is not enough, because some random tokens have no digits. The result may alias arg.
 func RedactOption(arg []byte) []byte {
-	for _, b := range arg {
-		if letter := b|0x20 >= 'a' && b|0x20 <= 'z'; !letter && b != '-' && b != '_' {
-			return Redact(arg)
-		}
+	if len(arg) <= maxEchoLen && optionName.Match(arg) {
+		return arg
 	}
-	return arg
+	return Redact(arg)
 }
+
+var optionName = regexp.MustCompile(`^(?:[a-z]{1,15}(?:[-_][a-z]{1,15})*|[A-Z]{1,15}(?:[-_][A-Z]{1,15})*)$`)
 
 // UnknownSubcommand returns the error for an unknown subcommand. container is the lowercase name of
 // the parent command.

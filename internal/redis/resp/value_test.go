@@ -76,21 +76,27 @@ func TestErrorsRedactArguments(t *testing.T) {
 	if got := resp.UnknownCommand(args); got != "ERR unknown command 'GTE', with args beginning with: 'session:*' '4f1c*' 'EX' 'short:12' " {
 		t.Errorf("got %s", got)
 	}
-	for _, arg := range args[1:3] {
+	if string(args[1]) != "session:"+token {
+		t.Errorf("argument was modified to %s", args[1])
+	}
+	// About one random token in 250 has no digits, which must not make it an option name.
+	for _, text := range []string{
+		"session:" + token, token, "OBXASZNEHLZSUFDYJYUHAYYZFK", "qhvbkmrtoeajdnsclgiupfbqhd", "kQzR-vXwTbn_HyeLmUpa-GcdJsfWoAiN", "CorrectHorse",
+	} {
+		arg := []byte(text)
 		for _, err := range []error{
 			resp.UnsupportedOption(arg), resp.UnknownSubcommand("object", arg), resp.SubcommandArity("object", arg), resp.UnknownReplconf(arg),
 			resp.UnknownStreamOption("XCLAIM", arg), resp.NoGroup(arg, arg), resp.NoGroupToRead(arg, arg),
 		} {
-			if strings.Contains(err.Error(), token) {
+			if strings.Contains(err.Error(), strings.TrimPrefix(text, "session:")) {
 				t.Errorf("got %s", err)
 			}
 		}
 	}
-	if got := resp.UnknownSubcommand("client", []byte("MAINT_NOTIFICATIONS")); !strings.Contains(got.Error(), "'MAINT_NOTIFICATIONS'") {
-		t.Errorf("subcommand name was truncated: %s", got)
-	}
-	if string(args[1]) != "session:"+token {
-		t.Errorf("argument was modified to %s", args[1])
+	for _, name := range []string{"MAINT_NOTIFICATIONS", "getkeysandflags", "get-master-addr-by-name", "SetInfo"} {
+		if got := resp.UnknownSubcommand("client", []byte(name)); !strings.Contains(got.Error(), "'"+name+"'") {
+			t.Errorf("subcommand name was redacted: %s", got)
+		}
 	}
 }
 
