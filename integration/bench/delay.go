@@ -57,6 +57,10 @@ func listen(port int) (int, error) {
 	if err != nil {
 		return -1, err
 	}
+	// Connections of the port's previous user may still be in TIME_WAIT.
+	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
+		return -1, err
+	}
 	if err := unix.Bind(fd, &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}); err != nil {
 		return -1, err
 	}
