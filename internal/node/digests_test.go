@@ -32,6 +32,22 @@ func writeSome(t testing.TB, master *member, n int) {
 	}
 }
 
+// writeUntil writes slowly to the master among nodes until cond returns nil. A node skips a
+// checkpoint while it is busy with the previous one, so the last checkpoint of an idle cluster may
+// never be compared.
+func writeUntil(t testing.TB, nodes []*member, what string, cond func() error) {
+	t.Helper()
+	testkit.Eventually(t, soon, what, func() error {
+		err := cond()
+		if err != nil {
+			for _, m := range nodes {
+				_, _ = m.do("SET", "k", "v") // succeeds only on the master
+			}
+		}
+		return err
+	})
+}
+
 func (m *member) digests() adminapi.DigestStatus { return m.node.digests.Digests() }
 
 // P6: when the digests match, every node reports agreement and none raises an alarm.
@@ -39,7 +55,7 @@ func TestCheckpointsAgree(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil, frequentDigests...)
 	writeSome(t, waitMaster(t, all...), 100)
-	testkit.Eventually(t, soon, "a checkpoint all nodes agree on", func() error {
+	writeUntil(t, all, "a checkpoint all nodes agree on", func() error {
 		for _, m := range all {
 			s := m.digests()
 			if s.Verdict != adminapi.VerdictAgree || s.Agreed == 0 || len(s.Nodes) != 3 {
@@ -49,12 +65,10 @@ func TestCheckpointsAgree(t *testing.T) {
 				return fmt.Errorf("%s: %+v", m.cfg.NodeID, s.Nodes)
 			}
 		}
-		return nil
+		reply, err := all[0].do("RAFT", "DIGEST")
+		return testkit.Check(len(reply.Elems) == 8 && string(reply.Elems[3].Text) == adminapi.VerdictAgree,
+			"RAFT DIGEST returned %v, %v", reply, err)
 	})
-	reply := all[0].dial().MustDo(t, "RAFT", "DIGEST")
-	if len(reply.Elems) != 8 || string(reply.Elems[3].Text) != adminapi.VerdictAgree {
-		t.Errorf("RAFT DIGEST returned %v", reply)
-	}
 	for _, m := range all {
 		if m.node.digests.Stats().Differs || strings.Contains(m.log.String(), "digests differ") {
 			t.Errorf("%s raises an alarm", m.cfg.NodeID)
@@ -78,20 +92,12 @@ func TestDivergentNodeStops(t *testing.T) {
 			corruptState(divergent)
 			stopped := make(chan error, 1)
 			go func() { stopped <- divergent.wait(soon) }()
-			for range 2000 {
-				for _, m := range all {
-					_, _ = m.do("SET", "k", "v") // succeeds only on the master
-				}
-				if strings.Contains(divergent.log.String(), "is corrupt") {
-					break
-				}
-			}
+			writeUntil(t, all, "the divergent node exits", func() error { return testkit.Check(len(stopped) > 0, "still running") })
 			if err := <-stopped; !errors.Is(err, digestcheck.ErrCorrupt) || !strings.Contains(err.Error(), "at log index") {
 				t.Fatalf("%s exited with %v", divergent.cfg.NodeID, err)
 			}
-			master := waitMaster(t, rest...)
-			writeSome(t, master, 100)
-			testkit.Eventually(t, soon, "the others agree", func() error {
+			writeSome(t, waitMaster(t, rest...), 100)
+			writeUntil(t, rest, "the others agree", func() error {
 				for _, m := range rest {
 					if s := m.digests(); s.Verdict != adminapi.VerdictAgree || m.node.digests.Stats().Differs {
 						return fmt.Errorf("%s: %+v", m.cfg.NodeID, s)
@@ -111,15 +117,15 @@ func TestTwoDigestsRaiseAnAlarm(t *testing.T) {
 	gone := others(all, master)[0]
 	gone.halt()
 	corruptState(master)
-	writeSome(t, master, 60)
-	for _, m := range others(all, gone) {
-		testkit.Eventually(t, soon, m.cfg.NodeID+" raises an alarm", func() error {
+	rest := others(all, gone)
+	for _, m := range rest {
+		writeUntil(t, rest, m.cfg.NodeID+" raises an alarm", func() error {
 			s := m.digests()
 			return testkit.Check(s.Verdict == adminapi.VerdictDiffer && m.node.digests.Stats().Differs &&
 				strings.Contains(m.log.String(), "digests differ"), "%+v", s)
 		})
 	}
-	writeSome(t, waitMaster(t, others(all, gone)...), 5)
+	writeSome(t, waitMaster(t, rest...), 5)
 }
 
 // A single node verifies its running digest against the actual contents of its store. Setting
