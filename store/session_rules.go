@@ -27,8 +27,11 @@ type sessionRules struct {
 	tx      *Tx
 	pending []keyWrite
 	since   int64 // see Tx.BackdateSessions
-	owner   [ownerpath.MaxOwner]byte
+	owner   [ownerScratch]byte
 }
+
+// ownerScratch is the length of the longest owner that is read without allocating.
+const ownerScratch = 256
 
 // keyWrite records that the current command has changed or removed a key in a policy's scope.
 type keyWrite struct {

@@ -137,7 +137,7 @@ func (c *Call) Revocation() *session.Revocation {
 func parseRevocation(args [][]byte) (*session.Revocation, error) {
 	r := &session.Revocation{Policy: string(args[2]), Owner: args[3]}
 	switch {
-	case len(r.Owner) == 0 || len(r.Owner) > ownerpath.MaxOwner:
+	case len(r.Owner) == 0:
 		return nil, resp.ErrSessionOwner
 	case len(args) == 4:
 		return r, nil

@@ -13,7 +13,7 @@ type tokenKind uint8
 
 const (
 	invalid   tokenKind = iota
-	null                // null, or a missing member
+	null                // null, false or a missing member
 	text                // a string or symbol in data[from:to]
 	jsonText            // like text, with JSON escapes
 	digits              // an integer as decimal text in data[from:to]
@@ -48,13 +48,8 @@ func integer(n int64) token {
 	return token{kind: natural, n: uint64(n)}
 }
 
-// missing returns the result of a step that selects nothing in t.
-func (t token) missing() token {
-	if t.kind == invalid || t.kind == custom {
-		return token{}
-	}
-	return token{kind: null}
-}
+// empty reports whether t ends a path without an owner.
+func (t token) empty() bool { return t.kind == null || t.kind == text && t.from == t.to }
 
 // children returns the number of values that follow the header t.
 func (t token) children() uint64 {

@@ -15,8 +15,9 @@ func findJSON(c *cursor, steps []step) token {
 	r := jsonReader{c}
 	t := r.token()
 	for i := range steps {
-		if !r.seek(t, &steps[i]) {
-			return t.missing()
+		if !r.seek(&t, &steps[i]) {
+			r.space()
+			return r.stop(t, steps, i)
 		}
 		t = r.token()
 		if r.remaining() == 0 {
@@ -26,33 +27,39 @@ func findJSON(c *cursor, steps []step) token {
 	return t
 }
 
-// seek moves to the member s of the container whose opening bracket has just been read.
-func (r jsonReader) seek(container token, s *step) bool {
+// seek moves to the member s of the container whose opening bracket has just been read. It counts
+// the members that it passes in container.n.
+func (r jsonReader) seek(container *token, s *step) bool {
 	closing := byte('}')
 	if container.kind == sequence {
 		closing = ']'
 	} else if container.kind != mapping {
 		return false
 	}
-	for i := uint64(0); !r.failed; i++ {
+	var q search
+	for ; !r.failed; container.n++ {
 		if r.space(); r.accept(closing) {
 			break
 		}
-		if i > 0 {
+		if container.n > 0 {
 			r.expect(',')
 		}
-		key := token{kind: natural, n: i}
+		key := token{kind: natural, n: container.n}
 		if container.kind == mapping {
 			key = r.token()
 			r.space()
 			r.expect(':')
 		}
-		if r.matches(key, s) {
-			return true
+		if q.offer(r.cursor, key, r.matches(key, s)) && (container.kind == sequence || !r.mayRecurEscaped(s)) {
+			break
 		}
 		r.skip()
 	}
-	return false
+	return q.resume(r.cursor)
+}
+
+func (r jsonReader) mayRecurEscaped(s *step) bool {
+	return r.mayRecur(s) || bytes.IndexByte(r.data[r.pos:], '\\') >= 0
 }
 
 func (r jsonReader) space() {
@@ -95,9 +102,9 @@ func (r jsonReader) literal() token {
 	switch string(word) {
 	case "":
 		return r.fail()
-	case "null":
+	case "null", "false":
 		return token{kind: null}
-	case "true", "false", "NaN", "Infinity", "-Infinity":
+	case "true", "NaN", "Infinity", "-Infinity":
 		return token{kind: opaque}
 	}
 	if isInteger(word) {

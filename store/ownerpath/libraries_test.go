@@ -14,14 +14,14 @@ var libraries = []struct {
 	name, path string
 	work       int64
 }{
-	{"express", "@json/passport/user", 1450},
-	{"php", "@phpsession/uid", 632},
-	{"laravel", "@php/@php/login_web_59ba36addc2b2f9401580f014c7f58ea4e30989d", 822},
-	{"symfony", "@phpsession/_sf2_attributes/_security_main/@php/2/0/username", 424},
-	{"django", "@pickle/_auth_user_id", 1552},
-	{"flask-pickle", "@pickle/_user_id", 1644},
-	{"flask-msgpack", "@msgpack/_user_id", 596},
-	{"warden", "@marshal/warden.user.user.key/0/0", 1332},
+	{"express", "@json/passport/user", 1466},
+	{"php", "@phpsession/uid", 637},
+	{"laravel", "@php/@php/login_web_59ba36addc2b2f9401580f014c7f58ea4e30989d", 879},
+	{"symfony", "@phpsession/_sf2_attributes/_security_main/@php/2/0/username", 2834},
+	{"django", "@pickle/_auth_user_id", 1600},
+	{"flask-pickle", "@pickle/_user_id", 1660},
+	{"flask-msgpack", "@msgpack/_user_id", 599},
+	{"warden", "@marshal/warden.user.user.key/0/0", 820},
 }
 
 func librarySession(tb testing.TB, name string) []byte {
@@ -34,7 +34,7 @@ func librarySession(tb testing.TB, name string) []byte {
 }
 
 func TestReadsLibrarySessionsWithoutAllocating(t *testing.T) {
-	buf := make([]byte, ownerpath.MaxOwner)
+	buf := make([]byte, 256)
 	for _, l := range libraries {
 		p, value := mustParse(t, l.path), librarySession(t, l.name)
 		var got ownerpath.Result

@@ -27,7 +27,7 @@ func findMarshal(c *cursor, steps []step) token {
 	t := r.open()
 	for i := range steps {
 		if !r.seek(t, &steps[i]) {
-			return t.missing()
+			return r.missing(t, &steps[i])
 		}
 		t = r.open()
 	}
@@ -39,20 +39,50 @@ func (r *marshalReader) seek(container token, s *step) bool {
 	if container.children() == 0 {
 		return false
 	}
+	var q search
 	for i := uint64(0); i < container.n && !r.failed; i++ {
 		key := token{kind: natural, n: i}
 		if container.kind != sequence {
-			start := r.pos
-			key = r.open()
-			r.pos = start
-			r.skip()
+			key = r.key()
 		}
-		if r.matches(key, s) || container.kind == object && r.matchesVariable(key, s) {
-			return true
+		matched := r.matches(key, s) || container.kind == object && r.matchesVariable(key, s)
+		if q.offer(r.cursor, key, matched) && container.kind == sequence {
+			break
 		}
 		r.skip()
 	}
-	return false
+	return q.resume(r.cursor)
+}
+
+// key consumes a value and returns its scalar or header.
+func (r *marshalReader) key() token {
+	if t, ok := r.plainString(); ok {
+		return t
+	}
+	start := r.pos
+	t := r.open()
+	r.pos = start
+	r.skip()
+	return t
+}
+
+// plainString consumes the next value if it is a short string whose only variable is its encoding.
+// This is a shortcut for most of the values in a session.
+func (r *marshalReader) plainString() (t token, ok bool) {
+	const header, trailer = len(`I"n`), len("\x06;nT")
+	b := r.data[r.pos:]
+	if len(b) < header || b[0] != 'I' || b[1] != '"' || int8(b[2]) < 5 {
+		return t, false
+	}
+	end := header + int(b[2]-5)
+	if len(b) < end+trailer || b[end] != 6 || b[end+1] != ';' || b[end+2]-1 < 4 || int8(b[end+2]) < 0 || b[end+3] != 'T' {
+		return t, false
+	}
+	t = token{kind: text, from: r.pos + header, to: r.pos + end}
+	r.pos += len(`I"`)
+	r.number(&r.objects)
+	r.pos = t.to + trailer
+	return t, r.spend(tokenWork)
 }
 
 // matchesVariable matches an instance variable by its name without the "@".
@@ -104,6 +134,9 @@ func (r *marshalReader) skip() {
 // skipHeader consumes a value up to its first nested value. The argument and the result are the
 // numbers of values that precede the next trailer.
 func (r *marshalReader) skipHeader(pending uint64) uint64 {
+	if _, ok := r.plainString(); ok {
+		return pending
+	}
 	switch tag := r.next(); tag {
 	case 'I':
 		return r.skipWrapped(pending)
@@ -186,9 +219,9 @@ func (r *marshalReader) firstVisit() bool {
 // token reads a scalar or the header of an array or hash, after its tag.
 func (r *marshalReader) token(tag byte) token {
 	switch tag {
-	case '0':
+	case '0', 'F':
 		return token{kind: null}
-	case 'T', 'F':
+	case 'T':
 		return token{kind: opaque}
 	case 'i':
 		return integer(r.long())

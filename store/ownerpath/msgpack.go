@@ -11,7 +11,7 @@ func findMsgpack(c *cursor, steps []step) token {
 	}
 	for i := range steps {
 		if !r.seek(t, &steps[i]) {
-			return t.missing()
+			return r.stop(t, steps, i)
 		}
 		t = r.token()
 	}
@@ -23,18 +23,20 @@ func (r msgpackReader) seek(container token, s *step) bool {
 	if container.children() == 0 {
 		return false
 	}
+	var q search
 	for i := uint64(0); i < container.n && !r.failed; i++ {
 		key := token{kind: natural, n: i}
 		if container.kind == mapping {
 			key = r.token()
 			r.skip(key.children())
 		}
-		if r.matches(key, s) {
-			return true
+		if q.offer(r.cursor, key, r.matches(key, s)) &&
+			(container.kind == sequence || s.number.kind == invalid && !r.mayRecur(s)) {
+			break
 		}
 		r.skip(1)
 	}
-	return false
+	return q.resume(r.cursor)
 }
 
 // skip consumes n values.
@@ -60,9 +62,9 @@ func (r msgpackReader) token() token {
 		return r.take(text, uint64(tag-0xa0))
 	}
 	switch tag {
-	case 0xc0:
+	case 0xc0, 0xc2: // nil, false
 		return token{kind: null}
-	case 0xc2, 0xc3: // bool
+	case 0xc3: // true
 		return token{kind: opaque}
 	case 0xc4, 0xc5, 0xc6: // bin
 		return r.take(text, r.bigEndian(1<<(tag-0xc4)))

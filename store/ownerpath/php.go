@@ -20,38 +20,53 @@ func findPHP(c *cursor, steps []step, session bool) token {
 	}
 	t := r.open()
 	for i := range steps {
-		if t.kind == custom { // by convention, the payload is the serialized state
-			r.pos = t.from
-			t = r.open()
+		if t.kind == custom {
+			t = r.payload(t)
 		}
 		if !r.seek(t, &steps[i]) {
-			return t.missing()
+			if session {
+				return r.missing(t, &steps[i])
+			}
+			return r.stop(t, steps, i)
 		}
 		t = r.open()
 	}
 	return t
 }
 
+// payload opens a Serializable object. By convention, its payload is the serialized state.
+func (r phpReader) payload(t token) token {
+	r.pos = t.from
+	if !phpOpens(r.open()) {
+		return r.fail()
+	}
+	return token{kind: object}
+}
+
 func (r phpReader) seekVariable(s *step) bool {
+	var q search
 	for r.remaining() > 0 && !r.failed {
-		if r.matches(r.until(text, '|'), s) {
-			return true
+		if key := r.until(text, '|'); q.offer(r.cursor, key, r.matches(key, s)) && !r.mayRecur(s) {
+			break
 		}
 		r.skip()
 	}
-	return false
+	return q.resume(r.cursor)
 }
 
 // seek moves to the member s of the container whose header has just been read.
 func (r phpReader) seek(container token, s *step) bool {
+	var q search
 	for phpOpens(container) && !r.accept('}') && !r.failed {
 		key := r.token()
-		if r.matches(key, s) || container.kind == object && r.matchesMangled(key, s) {
-			return true
+		matched := r.matches(key, s) || container.kind == object && r.matchesMangled(key, s)
+		// Only names can be ambiguous, because an index is never mangled or written as a string.
+		if q.offer(r.cursor, key, matched) && (key.kind == digits || !r.mayRecur(s)) {
+			break
 		}
 		r.skip()
 	}
-	return false
+	return q.resume(r.cursor)
 }
 
 // matchesMangled matches a private ("\0Class\0name") or protected ("\0*\0name") property.
@@ -128,7 +143,11 @@ func (r phpReader) token() token {
 			return t
 		}
 	case 'b', 'd':
-		return r.until(opaque, ';')
+		t := r.until(opaque, ';')
+		if tag == 'b' && string(r.bytes(t)) == "0" {
+			return token{kind: null}
+		}
+		return t
 	case 'r', 'R':
 		return token{kind: reference, n: r.decimal(';')}
 	case 'a':

@@ -1,6 +1,6 @@
 package ownerpath
 
-// pickleReader reads Python's pickle protocols 0 to 5. A pickle is a program for a stack machine,
+// pickleReader reads Python's pickle protocols 2 to 5. A pickle is a program for a stack machine,
 // and the container of a value is known only after the value. The reader therefore runs the whole
 // program, representing each value by the offset of the opcode that created it, and logs what is
 // added to each container. It then looks up the steps in the log.
@@ -16,19 +16,25 @@ const pickleMark = ^uint32(0)
 func findPickle(c *cursor, steps []step) token {
 	var stack, memo, log listSpace
 	r := pickleReader{c, list{stack[:0]}, list{memo[:0]}, list{log[:0]}}
+	if r.peek() != 0x80 { // protocols 0 and 1 do not start with PROTO
+		return r.fail()
+	}
 	for !r.accept('.') && r.spend(tokenWork) {
 		r.execute()
 	}
+	if r.remaining() > 0 {
+		return r.fail()
+	}
 	value := r.stack.top(c)
 	for i := range steps {
-		member, ok := r.member(value, &steps[i])
-		if !ok && member != pickleMark {
-			member, ok = r.member(member, &steps[i])
+		m := r.member(value, &steps[i])
+		if m.found == 0 && m.state != 0 {
+			m.found = r.member(m.state, &steps[i]).found
 		}
-		if !ok {
-			return r.token(value).missing()
+		if !m.resume(c) {
+			return r.missing(m.container, &steps[i])
 		}
-		value = member
+		value = uint32(m.found)
 	}
 	return r.token(value)
 }
@@ -50,8 +56,6 @@ func (r *pickleReader) execute() {
 		}
 	case opMark:
 		r.stack.push(r.cursor, pickleMark)
-	case opDup:
-		r.stack.push(r.cursor, r.stack.top(r.cursor))
 	case opGet:
 		r.stack.push(r.cursor, r.memo.at(r.cursor, arg.n))
 	case opPut:
@@ -107,42 +111,51 @@ func (r *pickleReader) popOperands(op *pickleOp, offset uint32) {
 	}
 }
 
-// member looks up s in container. If there is no such item, it returns the state of container,
-// which holds the attributes of an instance, or pickleMark.
-func (r *pickleReader) member(container uint32, s *step) (value uint32, ok bool) {
-	state, index := pickleMark, s.number.n
+// A pickleSearch is the result of looking up a step in the log. No value has the offset 0.
+type pickleSearch struct {
+	search
+	container token
+	state     uint32 // holds the attributes of an instance
+}
+
+// member looks up s in the items of container. An instance counts as a map or list only if items
+// were added to it, because its contents may otherwise be in the arguments of its constructor.
+func (r *pickleReader) member(container uint32, s *step) (m pickleSearch) {
+	m.container = r.token(container)
 	for log := r.log.items; len(log) > 0 && r.spend(markWork); {
 		target, role, values := log[0], pickleRole(log[1]), log[3:3+log[2]]
 		log = log[3+len(values):]
 		switch {
 		case target != container:
 		case role == roleState:
-			state = values[0]
+			m.state = values[0]
 		case role == rolePairs:
+			m.container.kind = mapping
 			for ; len(values) >= 2 && !r.failed; values = values[2:] {
-				if r.matches(r.token(values[0]), s) {
-					return values[1], true
-				}
+				key := r.token(values[0])
+				r.pos = int(min(values[1], uint32(len(r.data))))
+				m.offer(r.cursor, key, r.matches(key, s))
 			}
-		case s.number.kind == natural && index < uint64(len(values)):
-			return values[index], true
 		default:
-			index -= uint64(len(values))
+			if i := s.number.n - m.container.n; s.number.kind == natural && i < uint64(len(values)) {
+				m.found = int(min(values[i], uint32(len(r.data))))
+			}
+			m.container = token{kind: sequence, n: m.container.n + uint64(len(values))}
 		}
 	}
-	return state, false
+	return m
 }
 
-// token decodes a value. Containers are opaque because their members are in the log.
+// token decodes a value. The members of containers are in the log.
 func (r *pickleReader) token(value uint32) token {
-	if value == pickleMark || !r.spend(tokenWork) {
+	if uint64(value) >= uint64(len(r.data)) || !r.spend(tokenWork) {
 		return r.fail()
 	}
 	r.pos = int(value)
 	code := r.next()
 	arg := r.argument(&pickleOps[code])
 	switch code {
-	case 'N':
+	case 'N', 0x89:
 		return token{kind: null}
 	case 'K', 'M', 'T', 'U', 'X', 'B', 'C', 0x8c, 0x8d, 0x8e, 0x96:
 		return arg
@@ -150,14 +163,12 @@ func (r *pickleReader) token(value uint32) token {
 		return signed(arg.n, 4)
 	case 0x8a, 0x8b:
 		return r.long(arg)
-	case 'I', 'L':
-		return r.decimalLine(arg)
-	case 'V':
-		return r.textLine(arg)
-	case 'S':
-		if arg.to-arg.from >= len(`''`) {
-			return r.textLine(token{kind: text, from: arg.from + 1, to: arg.to - 1})
-		}
+	case '}':
+		return token{kind: mapping}
+	case ']', ')':
+		return token{kind: sequence}
+	case 'R', 0x81, 0x92:
+		return token{kind: custom}
 	}
 	return token{kind: opaque}
 }
@@ -168,10 +179,6 @@ func (r *pickleReader) argument(op *pickleOp) token {
 		return token{kind: natural, n: r.littleEndian(int(op.size))}
 	case argBytes:
 		return r.take(text, r.littleEndian(int(op.size)))
-	case argDecimal:
-		return token{kind: natural, n: r.decimal('\n')}
-	case argLine:
-		return r.until(text, '\n')
 	case argTwoLines:
 		r.until(text, '\n')
 		return r.until(text, '\n')
@@ -195,28 +202,6 @@ func (r *pickleReader) long(t token) token {
 	return token{kind: opaque}
 }
 
-// decimalLine decodes an integer of protocol 0, where 00 and 01 are the booleans.
-func (r *pickleReader) decimalLine(t token) token {
-	if t.to > t.from && r.data[t.to-1] == 'L' {
-		t.to--
-	}
-	if b := r.bytes(t); !isInteger(b) || len(b) > 1 && b[0] == '0' {
-		return token{kind: opaque}
-	}
-	t.kind = digits
-	return t
-}
-
-// textLine accepts a string of protocol 0 if it needs no decoding.
-func (r *pickleReader) textLine(t token) token {
-	for _, b := range r.bytes(t) {
-		if b == '\\' || b >= 0x80 {
-			return token{kind: opaque}
-		}
-	}
-	return t
-}
-
 // A pickleOp describes the encoding of an opcode and its effect on the machine.
 type pickleOp struct {
 	effect pickleEffect
@@ -234,7 +219,6 @@ const (
 	opCreate pickleEffect = 1 + iota // replaces the operands with a new value
 	opModify                         // pops the operands into the value below, or discards them
 	opMark
-	opDup
 	opGet
 	opPut
 	opMemoize
@@ -246,8 +230,6 @@ const (
 	argNone pickleArg = iota
 	argNumber
 	argBytes
-	argDecimal
-	argLine
 	argTwoLines
 )
 
@@ -265,13 +247,10 @@ var pickleOps = [256]pickleOp{
 	0x80: {effect: opModify, arg: argNumber, size: 1}, // PROTO
 	0x95: {effect: opModify, arg: argNumber, size: 8}, // FRAME
 	'(':  {effect: opMark},                            // MARK
-	'2':  {effect: opDup},                             // DUP
 	'0':  {effect: opModify, pops: 1},                 // POP
 	'1':  {effect: opModify, pops: toMark},            // POP_MARK
-	'g':  {effect: opGet, arg: argDecimal},            // GET
 	'h':  {effect: opGet, arg: argNumber, size: 1},    // BINGET
 	'j':  {effect: opGet, arg: argNumber, size: 4},    // LONG_BINGET
-	'p':  {effect: opPut, arg: argDecimal},            // PUT
 	'q':  {effect: opPut, arg: argNumber, size: 1},    // BINPUT
 	'r':  {effect: opPut, arg: argNumber, size: 4},    // LONG_BINPUT
 	0x94: {effect: opMemoize},                         // MEMOIZE
@@ -279,18 +258,13 @@ var pickleOps = [256]pickleOp{
 	'N':  {effect: opCreate},                          // NONE
 	0x88: {effect: opCreate},                          // NEWTRUE
 	0x89: {effect: opCreate},                          // NEWFALSE
-	'I':  {effect: opCreate, arg: argLine},            // INT
-	'L':  {effect: opCreate, arg: argLine},            // LONG
 	'K':  {effect: opCreate, arg: argNumber, size: 1}, // BININT1
 	'M':  {effect: opCreate, arg: argNumber, size: 2}, // BININT2
 	'J':  {effect: opCreate, arg: argNumber, size: 4}, // BININT
 	0x8a: {effect: opCreate, arg: argBytes, size: 1},  // LONG1
 	0x8b: {effect: opCreate, arg: argBytes, size: 4},  // LONG4
-	'F':  {effect: opCreate, arg: argLine},            // FLOAT
 	'G':  {effect: opCreate, arg: argNumber, size: 8}, // BINFLOAT
 
-	'S':  {effect: opCreate, arg: argLine},           // STRING
-	'V':  {effect: opCreate, arg: argLine},           // UNICODE
 	'U':  {effect: opCreate, arg: argBytes, size: 1}, // SHORT_BINSTRING
 	'T':  {effect: opCreate, arg: argBytes, size: 4}, // BINSTRING
 	0x8c: {effect: opCreate, arg: argBytes, size: 1}, // SHORT_BINUNICODE
@@ -309,29 +283,23 @@ var pickleOps = [256]pickleOp{
 	0x87: {effect: opCreate, pops: 3, role: roleElements},      // TUPLE3
 	't':  {effect: opCreate, pops: toMark, role: roleElements}, // TUPLE
 	']':  {effect: opCreate},                                   // EMPTY_LIST
-	'l':  {effect: opCreate, pops: toMark, role: roleElements}, // LIST
 	'a':  {effect: opModify, pops: 1, role: roleElements},      // APPEND
 	'e':  {effect: opModify, pops: toMark, role: roleElements}, // APPENDS
 	'}':  {effect: opCreate},                                   // EMPTY_DICT
-	'd':  {effect: opCreate, pops: toMark, role: rolePairs},    // DICT
 	's':  {effect: opModify, pops: 2, role: rolePairs},         // SETITEM
 	'u':  {effect: opModify, pops: toMark, role: rolePairs},    // SETITEMS
 	0x8f: {effect: opCreate},                                   // EMPTY_SET
 	0x90: {effect: opModify, pops: toMark},                     // ADDITEMS
 	0x91: {effect: opCreate, pops: toMark},                     // FROZENSET
 
-	'c':  {effect: opCreate, arg: argTwoLines},               // GLOBAL
-	0x93: {effect: opCreate, pops: 2},                        // STACK_GLOBAL
-	0x82: {effect: opCreate, arg: argNumber, size: 1},        // EXT1
-	0x83: {effect: opCreate, arg: argNumber, size: 2},        // EXT2
-	0x84: {effect: opCreate, arg: argNumber, size: 4},        // EXT4
-	'P':  {effect: opCreate, arg: argLine},                   // PERSID
-	'Q':  {effect: opCreate, pops: 1},                        // BINPERSID
-	'R':  {effect: opCreate, pops: 2},                        // REDUCE
-	0x81: {effect: opCreate, pops: 2},                        // NEWOBJ
-	0x92: {effect: opCreate, pops: 3},                        // NEWOBJ_EX
-	'i':  {effect: opCreate, arg: argTwoLines, pops: toMark}, // INST
-	'o':  {effect: opCreate, pops: toMark},                   // OBJ
-	'b':  {effect: opModify, pops: 1, role: roleState},       // BUILD
-
+	'c':  {effect: opCreate, arg: argTwoLines},         // GLOBAL
+	0x93: {effect: opCreate, pops: 2},                  // STACK_GLOBAL
+	0x82: {effect: opCreate, arg: argNumber, size: 1},  // EXT1
+	0x83: {effect: opCreate, arg: argNumber, size: 2},  // EXT2
+	0x84: {effect: opCreate, arg: argNumber, size: 4},  // EXT4
+	'Q':  {effect: opCreate, pops: 1},                  // BINPERSID
+	'R':  {effect: opCreate, pops: 2},                  // REDUCE
+	0x81: {effect: opCreate, pops: 2},                  // NEWOBJ
+	0x92: {effect: opCreate, pops: 3},                  // NEWOBJ_EX
+	'b':  {effect: opModify, pops: 1, role: roleState}, // BUILD
 }

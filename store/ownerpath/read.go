@@ -5,16 +5,13 @@ import (
 	"strconv"
 )
 
-// MaxOwner is the maximum length of an owner in bytes.
-const MaxOwner = 256
-
 // Kind classifies the result of Read.
 type Kind uint8
 
 const (
 	// Anonymous means that the value names no owner.
 	Anonymous Kind = iota
-	// Owned means that the path leads to an integer or a string of 1 to MaxOwner bytes.
+	// Owned means that the path leads to an integer or a nonempty string.
 	Owned
 	// Unreadable means that the value is malformed, the path leads to something that cannot be an
 	// owner, or the work limit was exceeded.
@@ -39,8 +36,11 @@ func (p *Path) Read(buf, value []byte, limit int64) Result {
 	c.spend(readWork)
 	t := token{kind: text, to: len(value)}
 	for _, l := range p.layers {
-		if t.kind != text || t.from == t.to {
-			t = t.missing()
+		if t.empty() {
+			break
+		}
+		if t.kind != text || c.failed {
+			t = c.fail()
 			break
 		}
 		c.data, c.pos = c.bytes(t), 0
@@ -99,7 +99,7 @@ func (c *cursor) result(buf []byte, t token) Result {
 		c.fail()
 	}
 	switch {
-	case len(owner) > MaxOwner || !c.spend(2*len(owner)):
+	case !c.spend(2 * len(owner)):
 		return Result{Kind: Unreadable, Work: c.work}
 	case len(owner) == 0:
 		return Result{Kind: Anonymous, Work: c.work}

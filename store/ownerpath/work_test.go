@@ -30,10 +30,10 @@ var extremes = []extreme{
 	{"php-deep", "@phpsession/u", "a|", "a:1:{i:0;", "N;", "}", "u|i:5;"},
 	{"php-objects", "@phpsession/u", "a|", `O:1:"A":1:{s:1:"a";`, "N;", "}", "u|i:5;"},
 	{"php-reference", "@phpsession/u", "a|N;", "b|R:1;", "", "", "c|i:5;u|R:2;"},
-	{"pickle-deep", "@pickle/1", "", "]\x94", "N", "a", "K\x05\x86."},
-	{"pickle-tuples", "@pickle/1", "N", "\x85", "", "", "K\x05\x86."},
-	{"pickle-floats", "@pickle/1", "(", "G12345678", "", "", "lK\x05\x86."},
-	{"pickle-keys", "@pickle/u", "}(U\x01a\x94N", "h\x00N", "", "", "U\x01uK\x05u."},
+	{"pickle-deep", "@pickle/1", "\x80\x04", "]\x94", "N", "a", "K\x05\x86."},
+	{"pickle-tuples", "@pickle/1", "\x80\x04N", "\x85", "", "", "K\x05\x86."},
+	{"pickle-floats", "@pickle/1", "\x80\x04(", "G12345678", "", "", "tK\x05\x86."},
+	{"pickle-keys", "@pickle/u", "\x80\x04}(U\x01a\x94N", "h\x00N", "", "", "U\x01uK\x05u."},
 	{"msgpack-deep", "@msgpack/1", "\x92", "\x92", "\xc0", "\xd312345678", "\x05"},
 	{"marshal-deep", "@marshal/1", "\x04\b[\a", "[\x06", "0", "", "i\x0a"},
 	{"marshal-wrapped", "@marshal/2", "\x04\b[\b:\a@a", "I[\x06", "0", "\x06;\x000", "i\x0a"},
@@ -84,7 +84,7 @@ func BenchmarkExtremes(b *testing.B) {
 
 func benchmarkRead(b *testing.B, path string, value []byte) {
 	b.Helper()
-	p, buf := mustParse(b, path), make([]byte, ownerpath.MaxOwner)
+	p, buf := mustParse(b, path), make([]byte, 256)
 	var work int64
 	cost := testkit.Measure(func() {
 		for b.Loop() {

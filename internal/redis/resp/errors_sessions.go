@@ -6,7 +6,7 @@ const (
 	ErrPolicyWithoutOwner = Error("ERR the session policy has no OWNER, so its sessions cannot be listed or revoked")
 	ErrPolicyIndexing     = Error("TRYAGAIN Not executed: the session policy is still indexing existing keys")
 	ErrSessionPrefix      = Error("NOPERM No permissions to access all keys with the policy's prefix")
-	ErrSessionOwner       = Error("ERR an owner must be 1 to 256 bytes long")
+	ErrSessionOwner       = Error("ERR an owner must not be empty")
 	ErrSessionValue       = Error("ERR value is too complex for the session policy to find its owner")
 	ErrSessionID          = Error("ERR a session ID must be 16 hex digits, as returned by SESSION LIST")
 	ErrSessionSince       = Error("ERR Invalid SINCE value, must be >= 0")

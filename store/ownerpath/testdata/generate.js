@@ -31,13 +31,16 @@ function build(depth) {
 
 function walk(value, path) {
   if (value instanceof Nested) return walk(value.value, path + '/@json');
-  if (value === null || value === '') return [path, 'anonymous'];
-  if (below(20) === 0) return [path + '/absent', 'anonymous'];
+  if (value === null || value === false || value === '') return [path, 'anonymous'];
+  if (below(20) === 0) {
+    const lacks = Array.isArray(value) ? value.length === 0 : typeof value === 'object';
+    return [path + '/absent', lacks ? 'anonymous' : 'unreadable'];
+  }
   if (typeof value === 'object' && Object.keys(value).length > 0) {
     const key = pick(Object.keys(value));
     return walk(value[key], path + '/' + key.replace(/[~/@]/g, (c) => '~' + '~/@'.indexOf(c)));
   }
-  const owned = typeof value === 'string' ? Buffer.byteLength(value) <= 256 : Number.isInteger(value);
+  const owned = typeof value === 'string' || Number.isInteger(value);
   return [path, owned ? '=' + value : 'unreadable'];
 }
 

@@ -58,7 +58,7 @@ function members(int $depth, array &$pool, bool $legacy): array
 function build(int $depth, array &$pool, bool $legacy)
 {
     if (mt_rand(0, 4) >= $depth) {
-        return mt_rand(0, 1) ? pick(WORDS) . pick(WORDS) : pick([null, true, 1.5, INF, -INF, NAN, 0,
+        return mt_rand(0, 1) ? pick(WORDS) . pick(WORDS) : pick([null, false, true, 1.5, INF, -INF, NAN, 0,
             PHP_INT_MIN, PHP_INT_MAX, '', [], str_repeat('x', 257), Suit::Hearts,
             new DateTime('2020-01-01'), new ArrayObject([1])]);
     }
@@ -72,16 +72,19 @@ function build(int $depth, array &$pool, bool $legacy)
 
 function walk($value, string $path): array
 {
-    if ($value === null || $value === '') {
+    if ($value === null || $value === false || $value === '') {
         return [$path, 'anonymous'];
     }
     $members = $value instanceof Account ? $value->members() : ($value->items ?? $value);
     if (is_array($members) && $members && substr_count($path, '/') < 12) {
         $key = mt_rand(0, 20) ? array_rand($members) : 'absent';
+        if ($key === 'absent' && is_object($value)) {
+            return ["$path/absent", 'unreadable'];
+        }
         $step = strtr($key, ['~' => '~0', '/' => '~1', '@' => '~2']);
         return walk($members[$key] ?? null, "$path/$step");
     }
-    return [$path, is_int($value) || is_string($value) && strlen($value) <= 256 ? "=$value" : 'unreadable'];
+    return [$path, is_int($value) || is_string($value) ? "=$value" : 'unreadable'];
 }
 
 [, $seed, $count, $format] = $argv;

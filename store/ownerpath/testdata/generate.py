@@ -34,7 +34,7 @@ class Generator:
     def __init__(self, protocol):
         self.protocol = protocol
         self.pool = []
-        self.words = PLAIN if protocol == 0 else PLAIN + HOSTILE
+        self.words = PLAIN + HOSTILE
         self.others = [None, True, False, 1.5, "", "x" * 256, "x" * 257, *BINARY]
         if protocol is None:
             self.others += [msgpack.ExtType(1, b"\x81" * n) for n in (1, 2, 3, 4, 8, 16, 300)]
@@ -56,7 +56,7 @@ class Generator:
     def container(self, items):
         kinds = [list, tuple, dict, collections.OrderedDict]
         if self.protocol is not None:
-            kinds += [Account] + [Session] * (self.protocol >= 2)
+            kinds += [Account, Session]
         kind = choice(kinds)
         if kind in (list, tuple):
             value = kind(items)
@@ -77,16 +77,20 @@ class Generator:
             key = choice(list(members))
             if type(key) is tuple or randrange(20) == 0:
                 key = choice(["absent", 9999])
+                if type(value) is Account or type(value) in (list, tuple) and key == "absent":
+                    return f"{path}/{key}".encode(), b"unreadable"
             step = str(key).replace("~", "~0").replace("/", "~1").replace("@", "~2")
             return self.walk(members.get(key), f"{path}/{step}")
         return path.encode(), self.result(value)
 
     def result(self, value):
-        if value is None or value == "":
+        if value is None or value is False or value == "":
             return b"anonymous"
-        if type(value) in (str, int) and len(str(value)) <= 256:
+        if type(value) is str or type(value) is int and abs(value) < 2**64:
             return f"={value}".encode()
-        if type(value) is bytes and self.protocol not in (0, 1, 2):
+        if type(value) is bytes and self.protocol != 2:
+            return b"=" + value
+        if type(value) is bytearray and self.protocol == 5:
             return b"=" + value
         return b"unreadable"
 
@@ -102,7 +106,7 @@ if name == "msgpack":
     import msgpack
 random.seed(seed)
 for i in range(int(count)):
-    generator = Generator(i % 6 if name == "pickle" else None)
+    generator = Generator(2 + i % 4 if name == "pickle" else None)
     root = generator.build(5)
     queries = [field for _ in range(10) for field in generator.walk(root, "@" + name)]
     print(*(field.hex() for field in [generator.encode(root), *queries]))

@@ -59,14 +59,20 @@ def members(value)
 end
 
 def walk(value, path)
-  key, item = members(value).uniq { |name, _| name.to_s.b }.sample
+  all = members(value)
+  key, item = all.sample
   if key && path.count("/") < 12
-    key, item = "absent", nil if rand(20).zero?
-    return walk(item, path + "/" + key.to_s.b.gsub(%r{[~/@]}, "~" => "~0", "/" => "~1", "@" => "~2"))
+    if rand(20).zero?
+      # An object as a key might stand for any name.
+      sure = Hash === value && value.keys.none? { Time === _1 }
+      return [path + "/absent", sure ? "anonymous" : "unreadable"]
+    end
+    path += "/" + key.to_s.b.gsub(%r{[~/@]}, "~" => "~0", "/" => "~1", "@" => "~2")
+    return all.one? { |name, _| name.to_s.b == key.to_s.b } ? walk(item, path) : [path, "unreadable"]
   end
-  return [path, "anonymous"] if value.nil? || value == ""
+  return [path, "anonymous"] if !value || value == ""
 
-  owned = value.is_a?(Integer) ? value.abs < 2**64 : name?(value) && value.size <= 256
+  owned = value.is_a?(Integer) ? value.abs < 2**64 : name?(value)
   [path, owned ? "=#{value}" : "unreadable"]
 end
 
