@@ -22,6 +22,8 @@ var libraries = []struct {
 	{"flask-pickle", "@pickle/_user_id", 1660},
 	{"flask-msgpack", "@msgpack/_user_id", 599},
 	{"warden", "@marshal/warden.user.user.key/0/0", 820},
+	{"rails-small", "@marshal/value/warden.user.user.key/0/0", 1364},
+	{"rails-large", "@marshal/value/@zlib/@marshal/warden.user.user.key/0/0", 21098},
 }
 
 func librarySession(tb testing.TB, name string) []byte {

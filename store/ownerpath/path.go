@@ -24,9 +24,16 @@ const (
 	formatPickle
 	formatMsgpack
 	formatMarshal
+	formatZlib
+	formatGzip
 )
 
-var formatNames = []string{"@json", "@php", "@phpsession", "@pickle", "@msgpack", "@marshal"}
+var formatNames = []string{
+	"@json", "@php", "@phpsession", "@pickle", "@msgpack", "@marshal", "@zlib", "@gzip",
+}
+
+// compressed reports whether f yields a string instead of members.
+func (f format) compressed() bool { return f == formatZlib || f == formatGzip }
 
 // A Path locates the owner in a serialized value. It is immutable and safe for concurrent use.
 type Path struct {
@@ -82,6 +89,9 @@ func (p *Path) add(part string) error {
 		return err
 	case len(p.layers) > 0:
 		last := &p.layers[len(p.layers)-1]
+		if last.format.compressed() {
+			return fmt.Errorf("member %q follows %s; add the format of the decompressed data, such as @json", name, formatNames[last.format])
+		}
 		last.steps = append(last.steps, step{name: name, number: parseNumber(name)})
 	case p.field == nil:
 		p.field = slices.Clip([]byte(name))

@@ -36,6 +36,7 @@ func TestParseExplainsErrors(t *testing.T) {
 		"@json//a":                         "step 2 of the owner path: empty step",
 		"@yaml/a":                          `unknown format "@yaml"; use one of @json, @php,`,
 		"passport/user":                    `member "user" follows hash field "passport" without a format`,
+		"@zlib/a":                          `member "a" follows @zlib`,
 		"@json/a~":                         "invalid escape",
 		"@json/~~0":                        "invalid escape",
 		strings.Repeat("a", 513):           "longer than 512 bytes",

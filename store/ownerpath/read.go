@@ -30,12 +30,18 @@ type Result struct {
 // Read returns Unreadable with Work > limit. The result, including Work, depends only on the path,
 // value and limit.
 func (p *Path) Read(buf, value []byte, limit int64) Result {
-	var scratch [1024]byte
-	decoded := scratch[:0]
 	c := cursor{data: value, limit: limit, failed: len(value) >= math.MaxInt32} // offsets have 32 bits
 	c.spend(readWork)
-	t := token{kind: text, to: len(value)}
-	for _, l := range p.layers {
+	return follow(c, buf, p.layers)
+}
+
+// follow applies layers to all of c.data. The cursor is passed by value so that its data can be on
+// the goroutine's stack.
+func follow(c cursor, buf []byte, layers []layer) Result {
+	var scratch [1024]byte
+	decoded := scratch[:0]
+	t := token{kind: text, to: len(c.data)}
+	for i, l := range layers {
 		if t.empty() {
 			break
 		}
@@ -44,6 +50,9 @@ func (p *Path) Read(buf, value []byte, limit int64) Result {
 			break
 		}
 		c.data, c.pos = c.bytes(t), 0
+		if l.format.compressed() {
+			return followCompressed(c, buf, layers[i:])
+		}
 		t = c.find(l)
 		if t.kind == jsonText {
 			decoded = c.unescape(decoded, t)
@@ -51,6 +60,15 @@ func (p *Path) Read(buf, value []byte, limit int64) Result {
 		}
 	}
 	return c.result(buf, t)
+}
+
+// followCompressed is separate from follow so that only compressed values need its large frame.
+//
+//go:noinline
+func followCompressed(c cursor, buf []byte, layers []layer) Result {
+	var scratch [16 << 10]byte
+	c.data = decompress(&c, scratch[:0], layers[0].format)
+	return follow(c, buf, layers[1:])
 }
 
 // find returns the token that the steps of l lead to. A table of functions would move the cursor
@@ -67,8 +85,9 @@ func (c *cursor) find(l layer) token {
 		return findMsgpack(c, l.steps)
 	case formatMarshal:
 		return findMarshal(c, l.steps)
+	default:
+		return c.fail()
 	}
-	return c.fail()
 }
 
 // unescape decodes the escaped string t, reusing buf if it is large enough. A JSON string never
