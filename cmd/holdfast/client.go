@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -184,6 +185,29 @@ func (c *connection) do(ctx context.Context, args ...string) (resp.Value, error)
 		return resp.None, c.withRemedy(resp.Error(reply.Bytes()))
 	}
 	return reply, nil
+}
+
+// Pipeline sends the commands and returns their replies, including error replies. Canceling ctx
+// closes the connection.
+func (c *connection) Pipeline(ctx context.Context, commands ...[]string) ([]resp.Value, error) {
+	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+	var request []byte
+	for _, args := range commands {
+		request = resp.AppendRequest(request, args...)
+	}
+	// The server may stop reading until its replies are read. If the write fails, so does a read.
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	writing.Go(func() { _, _ = c.Write(request) })
+	replies := make([]resp.Value, len(commands))
+	for i := range replies {
+		var err error
+		if replies[i], err = resp.ReadReply(c.in, maxReplyBytes); err != nil {
+			_ = c.Close() // ends the write
+			return nil, cmp.Or(ctx.Err(), c.withRemedy(err))
+		}
+	}
+	return replies, nil
 }
 
 // withRemedy adds advice to errors that are caused by the connection settings.

@@ -68,8 +68,8 @@ func (p program) rootCommand() *cobra.Command {
 	root.AddCommand(
 		p.backupCommand(), p.certsCommand(), p.checkConfigCommand(), p.exportCommand(),
 		p.healthcheckCommand(), p.importCommand(), p.recoverCommand(), p.rekeyCommand(),
-		p.restoreCommand(), p.runbookCommand(), p.standbyCommand(), p.statusCommand(),
-		p.versionCommand(), completionCommand(), directivesTopic())
+		p.restoreCommand(), p.runbookCommand(), p.sessionCommand(), p.standbyCommand(),
+		p.statusCommand(), p.versionCommand(), completionCommand(), directivesTopic())
 	root.InitDefaultHelpCmd()
 	help, _, _ := root.Find([]string{"help"})
 	help.Example = "  holdfast help backup save\n  holdfast help directives"
@@ -93,8 +93,7 @@ func printRootHelp(root *cobra.Command) {
 		}
 	}
 	root.Print(`
-Run "holdfast COMMAND --help" for a command's flags and examples, and
-"holdfast help directives" for the configuration directives.
+For details, run "holdfast COMMAND --help" or "holdfast help directives".
 `)
 }
 

@@ -53,26 +53,35 @@ func (p program) printReply(reply resp.Value, err error) error {
 
 // doOnMaster locates the master by querying s and sends the command to it.
 func (s *server) doOnMaster(ctx context.Context, environ []string, args ...string) (resp.Value, error) {
+	c, err := s.dialMaster(ctx, environ)
+	if err != nil {
+		return resp.None, err
+	}
+	defer c.Close()
+	return c.do(ctx, args...)
+}
+
+// dialMaster locates the master by querying s and connects to it. If s knows no master, the
+// connection is to s. The caller must close the connection.
+func (s *server) dialMaster(ctx context.Context, environ []string) (*connection, error) {
 	c, err := s.dial(ctx, environ)
 	if err != nil {
-		return resp.None, err
+		return nil, err
 	}
-	defer func() { _ = c.Close() }()
 	role, err := c.role(ctx)
+	if err == nil && (role.master || len(role.others) == 0) {
+		return c, nil
+	}
+	_ = c.Close()
 	if err != nil {
-		return resp.None, err
+		return nil, err
 	}
-	if !role.master && len(role.others) > 0 {
-		master := *s
-		master.addr = role.others[0]
-		other, err := master.dial(ctx, environ)
-		if err != nil {
-			return resp.None, fmt.Errorf("cannot reach the master: %w", err)
-		}
-		_ = c.Close()
-		c = other
+	master := *s
+	master.addr = role.others[0]
+	if c, err = master.dial(ctx, environ); err != nil {
+		return nil, fmt.Errorf("cannot reach the master: %w", err)
 	}
-	return c.do(ctx, args...)
+	return c, nil
 }
 
 // nodeRole is a node's role within its own cluster.

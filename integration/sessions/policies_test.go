@@ -28,6 +28,7 @@ func TestSessionPolicies(t *testing.T) {
 	t.Parallel()
 	f := newPolicyFixture(t)
 	t.Run("SessionReturnsWithoutPolicy", f.sessionReturnsWithoutPolicy)
+	t.Run("DiscoverFindsDocumentedPolicy", f.discoverFindsDocumentedPolicy)
 	t.Run("RevokeEndsOnlyChosenSessions", f.revokeEndsOnlyChosenSessions)
 	t.Run("LoginEndsOldestSession", f.loginEndsOldestSession)
 	t.Run("EndIsFinal", f.endIsFinal)
@@ -41,6 +42,7 @@ func TestSessionPolicies(t *testing.T) {
 // Every policy in the guide and the README is one that TestSessionPolicies runs.
 func TestDocumentedPoliciesAreTested(t *testing.T) {
 	text := harness.ReadRepoFile(t, policyGuide) + harness.ReadRepoFile(t, "README.md")
+	text = strings.Replace(text, sampleDiscovery(t), "", 1)
 	for _, line := range regexp.MustCompile(`(?m)^ *SESSION POLICY SET .*`).FindAllString(text, -1) {
 		if !slices.ContainsFunc(policyLibraries, func(l sessions.Library) bool {
 			return slices.Equal(strings.Fields(line), documentedPolicy(t, policyGuide, l.Name))

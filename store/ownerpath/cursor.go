@@ -194,6 +194,10 @@ func (c *cursor) until(kind tokenKind, delimiter byte) token {
 
 // matches reports whether key is the string or integer that s names.
 func (c *cursor) matches(key token, s *step) bool {
+	if s.offered != nil {
+		c.record(key, s.offered)
+		return false
+	}
 	switch key.kind {
 	case text, digits:
 		return string(c.bytes(key)) == s.name

@@ -52,6 +52,8 @@ type layer struct {
 type step struct {
 	name   string
 	number token // the name as an integer, or invalid if the name is not in canonical decimal form
+	// offered is set only by Locate. Such a step matches nothing and collects the members' names.
+	offered *[]string
 }
 
 // Parse parses a path of at most 16 steps and 512 bytes. Steps are separated by "/", and a step

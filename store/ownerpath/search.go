@@ -42,6 +42,9 @@ func (c *cursor) mayRecur(s *step) bool {
 // member. Anything else, including an object without the field, is not what the path was written
 // for, and may keep its owner elsewhere.
 func (c *cursor) missing(t token, s *step) token {
+	if s.offered != nil {
+		c.recordIndexes(t, s.offered)
+	}
 	if t.empty() || t.kind == mapping || t.kind == sequence && (t.n == 0 || s.number.kind == natural) {
 		return token{kind: null}
 	}

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast/holdfast/internal/ops/discover"
+)
+
+func (p program) sessionCommand() *cobra.Command {
+	return commandGroup(&cobra.Command{
+		Use:     "session",
+		Short:   "Find the session policy for an application",
+		Example: "  holdfast session discover --owner 42",
+	}, p.sessionDiscoverCommand())
+}
+
+func (p program) sessionDiscoverCommand() *cobra.Command {
+	var s server
+	var o discover.Options
+	cmd := &cobra.Command{
+		Use:   "discover --owner USER",
+		Short: "Propose session policies from a test user's sessions",
+		Long: `Log in to the application as a test user, and then run this command. It searches the
+master's strings and hashes for the user in every known format, and prints the candidate
+policies, best first, each with the counts of its dry run. It changes nothing, and prints
+no values and no complete key names. The exit code is 1 if it finds no owner path.`,
+		Example: `  holdfast session discover --owner 42
+  holdfast session discover --owner ann@example.com --db 1 --server 10.0.0.1:6379`,
+	}
+	cmd.Flags().StringVar(&o.Owner, "owner", "", "the test `USER`'s ID or name, exactly as the application stores it")
+	cmd.Flags().IntSliceVar(&o.Databases, "db", nil, "search only database `N` (default: all that have keys)")
+	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "the `PREFIX` of the session keys (default: derived from their names)")
+	return s.attach(p, cmd, func(ctx context.Context) error {
+		if o.Owner == "" {
+			return usagef("--owner is required")
+		}
+		conn, err := s.dialMaster(ctx, p.environ)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		report, err := discover.Run(ctx, conn, o)
+		if err != nil {
+			return err
+		}
+		fmt.Fprint(p.stdout, report.Text())
+		if !report.Found() {
+			return exitError(exitFailed)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,205 @@
+package main
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"unicode"
+
+	"github.com/holdfast/holdfast/holdfasttest"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// keyspace is a server for "holdfast session discover" to search.
+type keyspace struct {
+	t       *testing.T
+	addr    string
+	client  *testkit.Client
+	secrets []string // must not be printed
+}
+
+func newKeyspace(t *testing.T) *keyspace {
+	t.Helper()
+	addr := holdfasttest.Start(t).Addr()
+	return &keyspace{t: t, addr: addr, client: testkit.MustDial(t, addr)}
+}
+
+func (k *keyspace) do(args ...string) testkit.Reply {
+	k.t.Helper()
+	reply := k.client.MustDo(k.t, args...)
+	if reply.Err() != nil {
+		k.t.Fatalf("%q: %v", args, reply)
+	}
+	return reply
+}
+
+// secret returns random text of n bytes that must not be printed, not even in part.
+func (k *keyspace) secret(n int) string {
+	text := (rand.Text() + rand.Text() + rand.Text())[:n]
+	k.secrets = append(k.secrets, text[:8], text[n-8:])
+	return text
+}
+
+// add stores each value under prefix and a new ID of 32 bytes.
+func (k *keyspace) add(prefix string, values ...string) {
+	k.t.Helper()
+	command := []string{"MSET"}
+	for _, value := range values {
+		command = append(command, prefix+k.secret(32), value)
+	}
+	k.do(command...)
+}
+
+// discover searches for user 42 and returns the output, and the options of each printed policy. It
+// checks that the output is safe, and that the server accepts the commands as they are printed.
+func (k *keyspace) discover(code int, flags ...string) (output string, policies []string) {
+	k.t.Helper()
+	o := runProgram(k.t, nil, nil, append([]string{"session", "discover", "--owner", "42", "--server", k.addr}, flags...)...)
+	if o.code != code || o.stderr != "" || strings.ContainsFunc(o.stdout, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }) {
+		k.t.Fatalf("got %+v, want exit code %d and plain text", o, code)
+	}
+	if i := slices.IndexFunc(k.secrets, func(s string) bool { return strings.Contains(o.stdout, s) }); i >= 0 {
+		k.t.Errorf("the output reveals %q:\n%s", k.secrets[i], o.stdout)
+	}
+	for line := range strings.Lines(o.stdout) {
+		line = strings.TrimSpace(line)
+		command, _ := resp.SplitLine(line)
+		if options, ok := strings.CutPrefix(line, "SESSION POLICY SET web "); ok {
+			policies = append(policies, options)
+			k.do(command...)
+			k.do("SESSION", "POLICY", "DEL", "web")
+		}
+	}
+	return o.stdout, policies
+}
+
+// expect checks that exactly these policies are printed, in this order, and returns the output.
+func (k *keyspace) expect(want ...string) string {
+	k.t.Helper()
+	output, got := k.discover(exitOK)
+	if !slices.Equal(got, want) {
+		k.t.Errorf("want the policies %q, got:\n%s", want, output)
+	}
+	return output
+}
+
+func wantText(t *testing.T, output string, texts ...string) {
+	t.Helper()
+	for _, text := range texts {
+		if !strings.Contains(output, text) {
+			t.Errorf("the output lacks %q:\n%s", text, output)
+		}
+	}
+}
+
+func recordedSession(t *testing.T, name string) string {
+	t.Helper()
+	value, err := os.ReadFile(filepath.Join(testkit.Root(), "store/ownerpath/testdata/sessions", name+".bin"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(value)
+}
+
+// P7: one recorded session is enough to derive its library's policy, and nothing of it is printed.
+func TestDiscoverRecordedSessions(t *testing.T) {
+	k := newKeyspace(t)
+	k.secrets = []string{"b1946ac9", "en-US", "shop.example.com", "Mozilla", "A-1001", "ababab", "$2a$"}
+	for db, c := range []struct {
+		name, prefix string
+		idLength     int
+		want         string
+	}{
+		{"express", "sess:", 32, "OWNER @json/passport/user TOMBSTONE 3600"},
+		{"php", "PHPREDIS_SESSION:", 26, "OWNER @phpsession/uid TOMBSTONE 86400"},
+		{"laravel", "laravel:", 40, "IDLENGTH 40 OWNER @php/@php/login_web_59ba36addc2b2f9401580f014c7f58ea4e30989d TOMBSTONE 86400"},
+		{"symfony", "sf_s", 26, "OWNER @phpsession/_sf2_attributes/_security_main/@php/2/0/username TOMBSTONE 86400"},
+		{"django", ":1:django.contrib.sessions.cache", 32, "OWNER @pickle/_auth_user_id TOMBSTONE 86400"},
+		{"flask-pickle", "session:", 36, "OWNER @pickle/_user_id TOMBSTONE 0"},
+		{"flask-msgpack", "session:", 43, "OWNER @msgpack/_user_id TOMBSTONE 0"},
+		{"warden", "rack:session:", 64, "OWNER @marshal/warden.user.user.key/0/0 TOMBSTONE 86400"},
+	} {
+		k.do("SELECT", strconv.Itoa(db))
+		k.do("SET", c.prefix+k.secret(c.idLength), recordedSession(t, c.name))
+		output := k.expect("PREFIX " + c.prefix + " " + c.want)
+		wantText(t, output, fmt.Sprintf("SELECT %d\n", db), "keys 1, owned 1, anonymous 0, unreadable 0", "TOMBSTONE 0")
+		k.do("FLUSHDB")
+	}
+}
+
+// The session is found among many other keys, of any type and size, and nothing is changed.
+func TestDiscoverSearchesEveryKey(t *testing.T) {
+	k := newKeyspace(t)
+	k.add("sess:", slices.Repeat([]string{`{"cookie":{}}`}, 3*1000)...)
+	k.add("sess:", `{"passport":{"user":42}}`)
+	k.add("blob:", `{"user":42,"padding":"`+strings.Repeat("x", 2<<20)+`"}`)
+	k.do("RPUSH", "queue", "42")
+	k.do("SELECT", "3")
+	k.do("HSET", "login:"+k.secret(32), "csrf", k.secret(32), "data", `{"uid":"42"}`)
+	changes := func() string {
+		return testkit.ParseInfo(string(k.do("INFO", "persistence").Text))["rdb_changes_since_last_save"]
+	}
+	before := changes()
+	runProgram(t, nil, nil, "session", "discover", "--owner", "42", "--server", k.addr)
+	if after := changes(); after != before || after == "" {
+		t.Errorf("the number of changes went from %q to %q", before, after)
+	}
+	output := k.expect("PREFIX sess: OWNER @json/passport/user TOMBSTONE 3600", "PREFIX login: OWNER data/@json/uid TOMBSTONE 86400")
+	wantText(t, output, "keys 3001, owned 1, anonymous 3000", "SELECT 3\n", "search completely: 1.")
+	if _, got := k.discover(exitOK, "--db", "3", "--prefix", "log"); len(got) != 1 || !strings.HasPrefix(got[0], "PREFIX log OWNER") {
+		t.Errorf("with --db and --prefix: got %q", got)
+	}
+}
+
+// Paths that a visitor may control rank last and are never merged with the login's path, even if
+// they occur in other keys.
+func TestDiscoverRanksPaths(t *testing.T) {
+	k := newKeyspace(t)
+	k.add("sess:", `{"me":{"a":42,"b":42},"uid":42}`, `{"me":{"a":42,"b":7},"uid":7}`, `{"oldInput":{"user":"42"}}`, `{"n":42}`)
+	var want []string
+	for _, path := range []string{"uid", "me/b", "me/a", "n", "oldInput/user"} {
+		want = append(want, "PREFIX sess: OWNER @json/"+path+" TOMBSTONE 86400")
+	}
+	wantText(t, k.expect(want...), "there are several candidates", "a visitor controls the value")
+}
+
+// P7: member names cannot reveal a token or inject anything into a terminal, a shell or redis-cli.
+func TestDiscoverDistrustsMemberNames(t *testing.T) {
+	k := newKeyspace(t)
+	const hostile = `"\u001b[2J":%[1]d,"a\nFLUSHALL":%[1]d,"a;reboot":%[1]d,"a\" MAXAGE \"1":%[1]d,"a MAXAGE 1":%[1]d`
+	k.add("sess:", fmt.Sprintf("{"+hostile+"}", 7))
+	k.do("SET", "sess:quietriver", fmt.Sprintf("{"+hostile+`,"quietriver":42,%[2]q:{"user":42}}`, 42, k.secret(32)))
+	k.secrets = append(k.secrets, "quietriver", "FLUSHALL", "reboot")
+	wantText(t, k.expect(`PREFIX sess: OWNER "@json/a MAXAGE 1" TOMBSTONE 86400`), "unsafe to print: 6.")
+}
+
+func TestDiscoverAddsIDLengthOnlyIfSafe(t *testing.T) {
+	const without, with = "PREFIX sess: OWNER @json/uid TOMBSTONE 86400", "PREFIX sess: IDLENGTH 32 OWNER @json/uid TOMBSTONE 86400"
+	k := newKeyspace(t)
+	k.add("sess:", `{"uid":42}`)
+	k.add("sess:lock:", k.secret(20))
+	wantText(t, k.expect(without), "some keys are unreadable") // one session proves nothing
+	k.add("sess:", slices.Repeat([]string{`{"uid":7}`}, 3*1000)...)
+	wantText(t, k.expect(with), "unreadable 0")
+	k.add("sess:x", `{"uid":8}`)
+	k.expect(without)
+}
+
+func TestDiscoverExplainsFailure(t *testing.T) {
+	k := newKeyspace(t)
+	k.add("sess:", `{"passport":{"user":7}}`)
+	output, policies := k.discover(exitFailed)
+	if wantText(t, output, "No session of this user", "spelled", "encrypted"); policies != nil {
+		t.Errorf("got %q for readable sessions of another user", policies)
+	}
+	k.add("authelia-session", k.secret(60), k.secret(60))
+	if _, policies = k.discover(exitFailed); !slices.Equal(policies, []string{"PREFIX authelia-session IDLENGTH 32 TOMBSTONE 86400"}) {
+		t.Errorf("got %q for encrypted sessions", policies)
+	}
+}

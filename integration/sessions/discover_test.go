@@ -1,0 +1,112 @@
+package sessions_test
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// runDiscover runs "holdfast session discover" for the user named owner against a node.
+func runDiscover(t *testing.T, n *testkit.Node, password string, flags ...string) (output string, err error) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), testkit.Binary(t), append([]string{"session", "discover", "--owner", owner, "--server", n.Addr()}, flags...)...)
+	cmd.Env = append(os.Environ(), "REDISCLI_AUTH="+password)
+	text, err := cmd.CombinedOutput()
+	return string(text), err
+}
+
+// discoveredPolicy returns the first SESSION POLICY SET command that "holdfast session discover"
+// prints for the site's database, in which the user named owner must be logged in. The policy is
+// named "web".
+func (s *site) discoveredPolicy(t *testing.T) []string {
+	t.Helper()
+	master := s.cluster.Nodes[s.cluster.WaitMaster(clusterTimeout)]
+	output, err := runDiscover(t, master, "", "--db", strconv.Itoa(s.database))
+	if err != nil {
+		t.Fatalf("%s: holdfast session discover: %v\n%s", s.Name, err, output)
+	}
+	const start = "SESSION POLICY SET "
+	policy, _ := resp.SplitLine(start + harness.Between(t, output, start, "\n"))
+	return policy
+}
+
+// optionValues returns the values of an option in a SESSION POLICY SET command.
+func optionValues(policy []string, option string) (values []string) {
+	for pair := range slices.Chunk(policy[4:], 2) {
+		if pair[0] == option {
+			values = append(values, pair[1])
+		}
+	}
+	return values
+}
+
+// sampleDiscovery returns the guide's sample output of "holdfast session discover".
+func sampleDiscovery(t *testing.T) string {
+	t.Helper()
+	return harness.Between(t, harness.ReadRepoFile(t, policyGuide), "Keys searched:", "```")
+}
+
+// One login is enough to discover the prefix and the paths of each policy in the guide.
+func (f *policyFixture) discoverFindsDocumentedPolicy(t *testing.T) {
+	f.reset(t)
+	for _, s := range f.where((*site).hasOwner) {
+		s.browser(owner).logIn(t)
+		got := s.discoveredPolicy(t)
+		if s.Name == "web" && !strings.Contains(sampleDiscovery(t), strings.Join(got, " ")+"\n") {
+			t.Errorf("the guide's sample output lacks %q", got)
+		}
+		for _, option := range []string{"PREFIX", "OWNER"} {
+			if !slices.Equal(optionValues(got, option), optionValues(s.policy, option)) {
+				t.Errorf("%s: discovered %q, want the %s of %q", s.Name, got, option, s.policy)
+			}
+		}
+	}
+}
+
+// From another host, the command logs in to a replica and then to the master that the replica
+// names.
+func TestDiscoverFromAnotherHost(t *testing.T) {
+	t.Parallel()
+	if !testkit.Sandbox(t) {
+		return
+	}
+	const password = "correct-horse"
+	c := testkit.NewCluster(t, testkit.ClusterOptions{
+		Network: testkit.NewNetwork(t, 3),
+		Args:    append(harness.StableFlags(), "--requirepass", password),
+	})
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	var master *harness.NodeClient
+	var replica *testkit.Node
+	testkit.Eventually(t, clusterTimeout, "a node accepts the session", func() error {
+		for i, n := range c.Nodes {
+			master, replica = &harness.NodeClient{Addr: n.Addr(), Password: password}, c.Nodes[(i+1)%len(c.Nodes)]
+			if reply, _, _ := master.Do("SET", "sess:Zk3v9QxT1mB7", `{"passport":{"user":42}}`); string(reply.Text) == "OK" {
+				return nil
+			}
+			master.Close()
+		}
+		return errors.New("no master")
+	})
+	defer master.Close()
+
+	if output, err := runDiscover(t, replica, ""); err == nil || !strings.Contains(output, "REDISCLI_AUTH") {
+		t.Errorf("without a password: error %v, output:\n%s", err, output)
+	}
+	testkit.Eventually(t, clusterTimeout, "the replica leads to the master", func() error {
+		output, err := runDiscover(t, replica, password)
+		stats, _, _ := master.Do("INFO", "commandstats")
+		found := strings.Contains(output, "PREFIX sess: OWNER @json/passport/user") && strings.Contains(string(stats.Text), "cmdstat_scan:")
+		return testkit.Check(err == nil && found, "error %v, output:\n%s", err, output)
+	})
+}

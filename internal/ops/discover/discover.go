@@ -1,0 +1,225 @@
+// Package discover derives session policies from the sessions of one known user. It is a client
+// that sends only read commands, and it knows nothing about how the connection was made.
+//
+// Run searches every string and hash for the owner, evaluates each path that it finds on a sample
+// of the keys with the same prefix, and asks the server for a dry run of the best candidates. Key
+// and member names are untrusted and may be secret, so a report contains only those that pass the
+// checks in names.go.
+package discover
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store/ownerpath"
+)
+
+// Limits that bound time and memory regardless of the size of the database.
+const (
+	maxValueBytes = 1 << 20
+	keyWork       = 10_000_000 // nominal nanoseconds for searching one key
+	leadsPerScore = 100        // so that incidental matches cannot displace likely paths
+	sampleSize    = 1000       // keys per prefix
+	maxCandidates = 10         // each costs the server a pass over the database
+)
+
+// Conn is a connection to the master.
+type Conn interface {
+	// Pipeline sends the commands and returns one reply for each, which may be an error reply.
+	Pipeline(ctx context.Context, commands ...[]string) ([]resp.Value, error)
+}
+
+// Options says what to search for, and where.
+type Options struct {
+	Owner     string // must not be empty
+	Databases []int  // nil for all that have keys
+	Prefix    string // if not empty, the only prefix to search and to propose
+}
+
+// Run searches for the owner. It changes the connection's selected database.
+func Run(ctx context.Context, conn Conn, o Options) (*Report, error) {
+	d := &discovery{Options: o, server: server{conn}, leads: map[leadID]*lead{}, perScore: map[int]int{}, opaque: map[keyShape]int{}}
+	databases, err := d.server.prepare(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if o.Databases != nil {
+		databases = o.Databases
+	}
+	for _, db := range databases {
+		if err := d.searchDatabase(ctx, db); err != nil {
+			return nil, err
+		}
+	}
+	candidates := d.candidates()
+	d.report.omitted = max(0, len(candidates)-maxCandidates)
+	for _, c := range candidates[:len(candidates)-d.report.omitted] {
+		if err := c.dryRun(ctx, d.server); err != nil {
+			return nil, err
+		}
+		d.report.candidates = append(d.report.candidates, c)
+	}
+	return &d.report, nil
+}
+
+// discovery is the state of one call of Run.
+type discovery struct {
+	Options
+	server     server
+	report     Report
+	leads      map[leadID]*lead
+	perScore   map[int]int      // number of leads
+	opaque     map[keyShape]int // keys that are named like sessions but cannot be decoded
+	opaqueKeys int              // the sum of those counts
+}
+
+// A keyGroup is the set of keys that one policy would cover.
+type keyGroup struct {
+	db     int
+	prefix string
+}
+
+// A keyShape is a keyGroup whose IDs have one length.
+type keyShape struct {
+	keyGroup
+	idLength int
+}
+
+func (d *discovery) searchDatabase(ctx context.Context, db int) error {
+	err := d.server.scan(ctx, db, d.Prefix, func(keys []string) (bool, error) {
+		skipped, err := d.server.fetch(ctx, keys, func(e entry) { d.search(db, e) })
+		d.report.incomplete += skipped
+		return true, err
+	})
+	if err != nil {
+		return err
+	}
+	return d.sample(ctx, db)
+}
+
+// search records the paths at which e holds the owner.
+func (d *discovery) search(db int, e entry) {
+	var paths []*ownerpath.Path
+	left, decoded, partial := int64(keyWork), false, false
+	for field, value := range e.strings() {
+		found := ownerpath.Locate(field, value, d.Owner, left)
+		paths, left = append(paths, found.Paths...), left-found.Work
+		decoded, partial = decoded || found.Decoded, partial || found.Partial
+	}
+	d.report.searched++
+	if partial {
+		d.report.incomplete++
+	}
+	switch {
+	case len(paths) > 0:
+		d.report.matched++
+		g := d.groupOf(db, e.key)
+		for _, path := range paths {
+			d.addLead(g, e.key, path.String())
+		}
+	case !decoded && e.fields == nil && d.opaqueKeys < sampleSize && namesSessions(e.key):
+		if g := d.groupOf(db, e.key); namesSessions(g.prefix) {
+			d.opaque[keyShape{g, len(e.key) - len(g.prefix)}]++
+			d.opaqueKeys++
+		}
+	}
+}
+
+func (d *discovery) groupOf(db int, key string) keyGroup {
+	if d.Prefix != "" {
+		return keyGroup{db, d.Prefix}
+	}
+	return keyGroup{db, prefixOf(key, d.Owner)}
+}
+
+// addLead records that path finds the owner in key. It also adds the path that the same session
+// would have if it were compressed, or not compressed, which the sample may then confirm.
+func (d *discovery) addLead(g keyGroup, key, path string) {
+	paths := railsPaths(path)
+	if l := d.leads[leadID{g, paths[0]}]; l != nil && l.witness != "" {
+		return
+	}
+	if l := d.lead(g, paths); l != nil {
+		l.witness = key
+	}
+	if len(paths) == 1 && strings.HasPrefix(path, "@") {
+		plain := strings.TrimPrefix(strings.TrimPrefix(path, "@zlib/"), "@gzip/")
+		for _, compression := range []string{"", "@zlib/", "@gzip/"} {
+			d.lead(g, []string{compression + plain})
+		}
+	}
+}
+
+// lead returns the lead with the given paths, creating it if necessary. It returns nil if the paths
+// are invalid or there are too many leads.
+func (d *discovery) lead(g keyGroup, paths []string) *lead {
+	id := leadID{g, paths[0]}
+	if l := d.leads[id]; l != nil {
+		return l
+	}
+	l := newLead(id)
+	if d.perScore[l.score] == leadsPerScore {
+		d.report.overflow = true
+		return nil
+	}
+	for _, text := range paths {
+		if path, err := ownerpath.Parse(text); err == nil {
+			l.paths = append(l.paths, path)
+		}
+	}
+	if l.paths == nil {
+		return nil
+	}
+	d.leads[id] = l
+	d.perScore[l.score]++
+	return l
+}
+
+// sample evaluates the leads in db on the keys in which they were found, and on up to sampleSize
+// other keys per prefix. SCAN returns keys in hash order, so the first ones are a random sample.
+func (d *discovery) sample(ctx context.Context, db int) error {
+	groups := map[string][]*lead{}
+	for _, l := range d.leads {
+		if l.db == db {
+			groups[l.prefix] = append(groups[l.prefix], l)
+		}
+	}
+	if len(groups) == 0 {
+		return nil
+	}
+	keys := map[string][]string{}
+	err := d.server.scan(ctx, db, d.Prefix, func(page []string) (more bool, _ error) {
+		for prefix := range groups {
+			for _, key := range page {
+				if len(keys[prefix]) < sampleSize && strings.HasPrefix(key, prefix) {
+					keys[prefix] = append(keys[prefix], key)
+				}
+			}
+			more = more || len(keys[prefix]) < sampleSize
+		}
+		return more, nil
+	})
+	for prefix, leads := range groups {
+		if err == nil {
+			err = d.evaluate(ctx, leads, keys[prefix])
+		}
+	}
+	return err
+}
+
+func (d *discovery) evaluate(ctx context.Context, leads []*lead, keys []string) error {
+	for _, l := range leads {
+		if l.witness != "" {
+			keys = append(keys, l.witness)
+		}
+	}
+	slices.Sort(keys)
+	_, err := d.server.fetch(ctx, slices.Compact(keys), func(e entry) {
+		for _, l := range leads {
+			l.observe(e)
+		}
+	})
+	return err
+}

@@ -1,0 +1,79 @@
+package discover
+
+import (
+	"regexp"
+	"strings"
+)
+
+// Values of TOMBSTONE, which must exceed the duration of any request.
+const (
+	boundedRequests   = 3600  // the stack's default request timeout is much shorter
+	unboundedRequests = 86400 // the stack has no default timeout, or is unknown
+)
+
+// A library is what docs/guides/session-policies.md says about the sessions with a certain path.
+type library struct {
+	name      string
+	path      *regexp.Regexp
+	tombstone int // 0 if the library keeps the session ID at login
+	idLength  int // 0 unless the library fixes the length and may share its prefix with other keys
+}
+
+var unknownLibrary = &library{tombstone: unboundedRequests}
+
+var libraries = []*library{
+	{"Express with Passport", regexp.MustCompile(`^@json/passport/user(/|$)`), boundedRequests, 0},
+	{"Laravel", regexp.MustCompile(`^@php/@(php|json)/login_\w+_[0-9a-f]{40}$`), unboundedRequests, 40},
+	{"Symfony", regexp.MustCompile(`^@phpsession/_sf2_attributes/_security_\w+/@php/`), unboundedRequests, 0},
+	{"Django", regexp.MustCompile(`^@\w+/_auth_user_id$`), unboundedRequests, 0},
+	{"Flask-Login", regexp.MustCompile(`^@(pickle|msgpack)/_user_id$`), 0, 0},
+	{"Rails with Devise", regexp.MustCompile(`^@marshal/value/warden\.user\.\w+\.key(/|$)`), unboundedRequests, 0},
+	{"Rack with Warden", regexp.MustCompile(`^@\w+/warden\.user\.\w+\.key(/|$)`), unboundedRequests, 0},
+	{"Gitea", regexp.MustCompile(`^@gob/uid$`), unboundedRequests, 16},
+	{"Spring Security", regexp.MustCompile(`^sessionAttr:SPRING_SECURITY_CONTEXT/@java/authentication/principal(/|$)`), unboundedRequests, 0},
+}
+
+func libraryOf(path string) *library {
+	for _, l := range libraries {
+		if l.path.MatchString(path) {
+			return l
+		}
+	}
+	return unknownLibrary
+}
+
+// railsPaths returns path, or both of its forms if it leads into an entry of Rails' cache store.
+// Rails compresses an entry once it reaches 1 KiB, which a visitor can bring about, so a policy
+// needs both forms even if all current sessions have the same one.
+func railsPaths(path string) []string {
+	const small, large = "@marshal/value/", "@marshal/value/@zlib/@marshal/"
+	for _, start := range []string{large, small} {
+		if rest, ok := strings.CutPrefix(path, start); ok {
+			return []string{small + rest, large + rest}
+		}
+	}
+	return []string{path}
+}
+
+var (
+	// userPath matches a path that ends in a name for a user, or in the ID of one.
+	userPath = regexp.MustCompile(`(?i)(user|uid|uname|login|account|principal|identity|owner|email|\bsub\b)[^/]*(/_?id|/\d+|/@\w+)*$`)
+	// inputPath matches a path through a member in which applications keep what a visitor sent.
+	inputPath = regexp.MustCompile(`(?i)(^|[^a-z])(form|input|old|flash|cart|basket|query|param|search|request|draft|message|last)(e?s)?([^a-z]|$)`)
+	camelCase = regexp.MustCompile(`([a-z])([A-Z])`)
+)
+
+func newLead(id leadID) *lead {
+	l := &lead{leadID: id, library: libraryOf(id.path), owners: map[uint64]bool{}, idLengths: map[int]bool{}}
+	l.namesUser = l.library != unknownLibrary || userPath.MatchString(id.path)
+	l.input = inputPath.MatchString(camelCase.ReplaceAllString(id.path, "${1}_$2"))
+	for _, sign := range []struct {
+		present bool
+		weight  int
+	}{{l.library != unknownLibrary, 6}, {userPath.MatchString(id.path), 2}, {namesSessions(id.prefix), 2}, {l.input, -5}} {
+		if sign.present {
+			l.score += sign.weight
+		}
+	}
+	return l
+}

@@ -1,0 +1,115 @@
+package discover
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/redis/redisconf"
+)
+
+// policyName is the name in the proposed commands, as in the guide's examples.
+const policyName = "web"
+
+// A Report is the result of Run.
+type Report struct {
+	candidates []*candidate
+	searched   int  // keys
+	matched    int  // keys that hold the owner
+	incomplete int  // keys that were too large or complex to search completely
+	hidden     int  // paths that are not printable
+	omitted    int  // candidates beyond maxCandidates
+	overflow   bool // there were too many leads to keep
+}
+
+// Found reports whether the report proposes a policy with an owner path.
+func (r *Report) Found() bool { return len(r.candidates) > 0 && len(r.candidates[0].leads) > 0 }
+
+// Text formats the report for an operator. It contains no values, no complete key names and no
+// control characters other than newlines, and redis-cli accepts its commands as they are.
+func (r *Report) Text() string {
+	b := new(strings.Builder)
+	fmt.Fprintf(b, "Keys searched: %d. Keys that contain the owner: %d.\n", r.searched, r.matched)
+	if r.incomplete > 0 {
+		fmt.Fprintf(b, "Keys too large or complex to search completely: %d.\n", r.incomplete)
+	}
+	if r.hidden > 0 {
+		fmt.Fprintf(b, hiddenPaths, r.hidden)
+	}
+	if r.matched == 0 {
+		b.WriteString(notFound)
+	}
+	for i, c := range r.candidates {
+		c.write(b, i+1)
+	}
+	if r.omitted > 0 || r.overflow {
+		b.WriteString(tooManyPaths)
+	}
+	if len(r.candidates) > 1 {
+		b.WriteString(severalPaths)
+	}
+	if len(r.candidates) > 0 {
+		b.WriteString(beforeApplying)
+	}
+	return b.String()
+}
+
+const (
+	hiddenPaths = `Paths not shown because a member name may be a token or is unsafe to print: %d.
+If the name is the same in every session, log in as a second user and try again.
+`
+	notFound = `
+No session of this user was found. Check that:
+- The user is logged in, and the application stores its sessions in this cluster.
+- The owner is spelled exactly as the application stores it. Try the ID, the user name and the
+  email address.
+- Sessions are not encrypted or in an unsupported format. Such sessions cannot be listed or revoked.
+`
+	tooManyPaths = `
+Less likely paths were omitted. Use --prefix, or a test user with a more distinctive ID.
+`
+	severalPaths = `
+Warning: there are several candidates. A visitor may control some of these paths, such as form
+input, a flash message or a cart, and could then evade a revocation or pose as another owner.
+Choose the path that the application's login sets.
+`
+	beforeApplying = `
+The application must change the session ID at login; otherwise, use TOMBSTONE 0.
+Nothing was changed. To set a policy, paste its two commands into redis-cli on the master.
+If "` + policyName + `" is already the name of a policy, choose another.
+`
+)
+
+func (c *candidate) write(b *strings.Builder, rank int) {
+	title := cmp.Or(c.library.name, "Unknown library")
+	if len(c.leads) == 0 {
+		title = "Unreadable sessions; without OWNER, only TOMBSTONE and MAXAGE apply"
+	}
+	command := slices.Concat([]string{"SESSION", "POLICY", "SET", policyName}, c.scope(), []string{"TOMBSTONE", strconv.Itoa(c.library.tombstone)})
+	fmt.Fprintf(b, "\n%d. %s\n\n   SELECT %d\n   %s\n\n", rank, title, c.db, redisconf.Join(command...))
+	fmt.Fprintf(b, "   Dry run: keys %d, owned %d, anonymous %d, unreadable %d\n", c.counts.keys, c.counts.owned, c.counts.anonymous, c.counts.unreadable)
+	if len(c.leads) > 0 {
+		owners := map[uint64]bool{}
+		for _, l := range c.leads {
+			maps.Copy(owners, l.owners)
+		}
+		fmt.Fprintf(b, "   Sample: keys %d, distinct owners %d\n", c.leads[0].sampled, len(owners))
+	}
+	for _, note := range []struct {
+		applies bool
+		text    string
+	}{
+		{c.counts.unreadable > 0, "Warning: some keys are unreadable. If they are sessions, SESSION REVOKE cannot end them."},
+		{len(c.leads) > 0 && c.leads[0].input, "Warning: the names in this path suggest that a visitor controls the value."},
+		{len(c.leads) > 1, "Each OWNER matches different sessions. Check that the application's login sets all of them."},
+		{c.prefix == "", "The empty prefix covers the whole database. If the sessions have a prefix, pass --prefix."},
+		{c.library.tombstone == 0, "TOMBSTONE is 0 because this library keeps the session ID at login. See the guide for a remedy."},
+	} {
+		if note.applies {
+			fmt.Fprintf(b, "   %s\n", note.text)
+		}
+	}
+}
