@@ -16,6 +16,7 @@ const (
 	null                // null, false or a missing member
 	text                // a string or symbol in data[from:to]
 	jsonText            // like text, with JSON escapes
+	javaText            // like text, in modified UTF-8
 	digits              // an integer as decimal text in data[from:to]
 	natural             // the integer n
 	negative            // the integer -n
@@ -50,6 +51,8 @@ func integer(n int64) token {
 
 // empty reports whether t ends a path without an owner.
 func (t token) empty() bool { return t.kind == null || t.kind == text && t.from == t.to }
+
+func (t token) container() bool { return t.kind == sequence || t.kind == mapping || t.kind == object }
 
 // children returns the number of values that follow the header t.
 func (t token) children() uint64 {
@@ -203,7 +206,7 @@ func (c *cursor) matches(key token, s *step) bool {
 		return string(c.bytes(key)) == s.name
 	case natural, negative:
 		return key.kind == s.number.kind && key.n == s.number.n
-	case jsonText:
+	case jsonText, javaText:
 		return c.matchesEscaped(key, s)
 	default:
 		return false

@@ -21,9 +21,12 @@ var libraries = []struct {
 	{"django", "@pickle/_auth_user_id", 1600},
 	{"flask-pickle", "@pickle/_user_id", 1660},
 	{"flask-msgpack", "@msgpack/_user_id", 599},
-	{"warden", "@marshal/warden.user.user.key/0/0", 820},
-	{"rails-small", "@marshal/value/warden.user.user.key/0/0", 1364},
-	{"rails-large", "@marshal/value/@zlib/@marshal/warden.user.user.key/0/0", 21098},
+	{"warden", "@marshal/warden.user.user.key/0/0", 1257},
+	{"rails-small", "@marshal/value/warden.user.user.key/0/0", 1108},
+	{"rails-large", "@marshal/value/@zlib/@marshal/warden.user.user.key/0/0", 19182},
+	{"gitea", "@gob/uid", 556},
+	{"scs", "@gob/Values/userID", 723},
+	{"spring", "sessionAttr:SPRING_SECURITY_CONTEXT/@java/authentication/principal/username", 3265},
 }
 
 func librarySession(tb testing.TB, name string) []byte {

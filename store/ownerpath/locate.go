@@ -176,7 +176,7 @@ func (c *cursor) record(key token, names *[]string) {
 	switch key.kind {
 	case text, digits:
 		name = string(c.bytes(key))
-	case jsonText:
+	case jsonText, javaText:
 		name = string(c.unescape(nil, key))
 	case natural:
 		name = strconv.FormatUint(key.n, 10)

@@ -46,12 +46,18 @@ func (r *marshalReader) seek(container token, s *step) bool {
 			key = r.key()
 		}
 		matched := r.matches(key, s) || container.kind == object && r.matchesVariable(key, s)
-		if q.offer(r.cursor, key, matched) && container.kind == sequence {
+		if q.offer(r.cursor, key, matched) && (container.kind == sequence || r.unique(key, s)) {
 			break
 		}
 		r.skip()
 	}
 	return q.resume(r.cursor)
+}
+
+// unique reports whether key is the only place that spells the name of s. Another key could then
+// match only by linking to the same object, which Ruby would not have kept twice.
+func (r *marshalReader) unique(key token, s *step) bool {
+	return s.number.kind == invalid && !r.mayContain(r.data[:key.from], s) && !r.mayContain(r.data[key.to:], s)
 }
 
 // key consumes a value and returns its scalar or header.

@@ -24,12 +24,14 @@ const (
 	formatPickle
 	formatMsgpack
 	formatMarshal
+	formatGob
+	formatJava
 	formatZlib
 	formatGzip
 )
 
 var formatNames = []string{
-	"@json", "@php", "@phpsession", "@pickle", "@msgpack", "@marshal", "@zlib", "@gzip",
+	"@json", "@php", "@phpsession", "@pickle", "@msgpack", "@marshal", "@gob", "@java", "@zlib", "@gzip",
 }
 
 // compressed reports whether f yields a string instead of members.

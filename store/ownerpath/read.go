@@ -54,7 +54,7 @@ func follow(c cursor, buf []byte, layers []layer) Result {
 			return followCompressed(c, buf, layers[i:])
 		}
 		t = c.find(l)
-		if t.kind == jsonText {
+		if t.kind == jsonText || t.kind == javaText {
 			decoded = c.unescape(decoded, t)
 			c.data, t = decoded, token{kind: text, to: len(decoded)}
 		}
@@ -85,13 +85,17 @@ func (c *cursor) find(l layer) token {
 		return findMsgpack(c, l.steps)
 	case formatMarshal:
 		return findMarshal(c, l.steps)
+	case formatGob:
+		return findGob(c, l.steps)
+	case formatJava:
+		return findJava(c, l.steps)
 	default:
 		return c.fail()
 	}
 }
 
-// unescape decodes the escaped string t, reusing buf if it is large enough. A JSON string never
-// grows when it is decoded, so t may itself be located in buf.
+// unescape decodes the escaped string t, reusing buf if it is large enough. A string never grows
+// when it is decoded, so t may itself be located in buf.
 func (c *cursor) unescape(buf []byte, t token) []byte {
 	raw := c.bytes(t)
 	if !c.spend(2 * len(raw)) {
@@ -99,6 +103,10 @@ func (c *cursor) unescape(buf []byte, t token) []byte {
 	}
 	if len(raw) > cap(buf) {
 		buf = make([]byte, len(raw))
+	}
+	if t.kind == javaText {
+		c.spend(2 * len(raw))
+		return appendJavaString(buf[:0], raw)
 	}
 	return appendJSONString(c, buf[:0], raw)
 }

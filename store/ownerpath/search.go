@@ -31,11 +31,12 @@ func (q *search) resume(c *cursor) bool {
 
 // mayRecur reports whether the unread bytes may contain the name of s. In formats that spell out
 // every key, this usually ends a search at the first match.
-func (c *cursor) mayRecur(s *step) bool {
-	const maxScan = 16 << 10 // longer values tend to consist of strings that are free to skip
-	rest := c.data[c.pos:]
+func (c *cursor) mayRecur(s *step) bool { return c.mayContain(c.data[c.pos:], s) }
+
+func (c *cursor) mayContain(b []byte, s *step) bool {
+	const maxScan = 16 << 10                        // longer values tend to consist of strings that are free to skip
 	prefix := []byte(s.name[:min(len(s.name), 32)]) // a longer copy would be allocated
-	return len(rest) > maxScan || !c.spend(len(rest)) || bytes.Contains(rest, prefix)
+	return len(b) > maxScan || !c.spend(len(b)) || bytes.Contains(b, prefix)
 }
 
 // missing returns the result of a step that selects nothing in t. Only a map or a list can lack a

@@ -3,7 +3,9 @@ package ownerpath_test
 import (
 	"encoding/hex"
 	"flag"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -24,8 +26,12 @@ func TestAgreesWithSerializers(t *testing.T) {
 		{"pickle", "/usr/bin/python3 -V", "/usr/bin/python3 generate.py"},
 		{"msgpack", "/usr/bin/python3 -c __import__('msgpack')", "/usr/bin/python3 generate.py"},
 		{"marshal", "ruby -v", "ruby generate.rb"},
+		{"java", "javac -version", "java -Dfile.encoding=UTF-8 Generate.java"},
 	} {
 		t.Run(g.format, func(t *testing.T) {
+			if g.format == "java" && !testkit.Full() {
+				t.Skip("only the full tests need a JDK")
+			}
 			if command(t, g.probe).Run() != nil {
 				testkit.Unavailable(t, "%q failed", g.probe)
 			}
@@ -33,15 +39,30 @@ func TestAgreesWithSerializers(t *testing.T) {
 			if n := strings.Count(string(out), "\n"); err != nil || n != *valuesFlag {
 				t.Fatalf("the generator wrote %d values, want %d: %v", n, *valuesFlag, err)
 			}
-			for line := range strings.Lines(string(out)) {
-				fields := hexFields(t, line)
-				for i := 1; i < len(fields); i += 2 {
-					if got := read(t, fields[i], fields[0]); got != fields[i+1] {
-						t.Fatalf("%q in %.2000q: got %q, want %q", fields[i], fields[0], got, fields[i+1])
-					}
-				}
-			}
+			checkGenerated(t, string(out))
 		})
+	}
+}
+
+// The file holds the output of "java Generate.java 1 150".
+func TestAgreesWithRecordedJavaValues(t *testing.T) {
+	file, err := os.ReadFile(filepath.Join("testdata", "java.txt.gz"))
+	out, ok := strings.CutPrefix(decompressed("@gzip", string(file)), "=")
+	if err != nil || !ok {
+		t.Fatalf("cannot read the recorded values: %v", err)
+	}
+	checkGenerated(t, out)
+}
+
+func checkGenerated(t *testing.T, out string) {
+	t.Helper()
+	for line := range strings.Lines(out) {
+		fields := hexFields(t, line)
+		for i := 1; i < len(fields); i += 2 {
+			if got := read(t, fields[i], fields[0]); got != fields[i+1] {
+				t.Fatalf("%q in %.2000q: got %q, want %q", fields[i], fields[0], got, fields[i+1])
+			}
+		}
 	}
 }
 
