@@ -23,7 +23,7 @@ const Level = command.Level
 const firstLevel = 1
 
 // entryFormat is the encoding version, stored in the first byte of every entry.
-const entryFormat = 2
+const entryFormat = 3
 
 // unitKind identifies the type of a unit. The values are part of the log format.
 type unitKind byte
@@ -168,7 +168,7 @@ func appendHeader(dst []byte, h entryHeader, units int) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, h.seed)
 	dst = binary.LittleEndian.AppendUint64(dst, h.proposal.process)
 	dst = binary.AppendUvarint(dst, h.proposal.seq)
-	dst = appendInt(appendInt(dst, h.memory.Capacity), h.memory.MaxData)
+	dst = appendInt(appendInt(appendInt(dst, h.memory.Limit), h.memory.Capacity), h.memory.MaxData)
 	dst = binary.AppendUvarint(dst, uint64(len(h.users)))
 	for _, name := range h.users {
 		dst = codec.AppendBytes(dst, name)
@@ -340,8 +340,8 @@ func (x *entryDecoder) decode(data []byte) (entryHeader, []unit, error) {
 	}
 	h := entryHeader{level: level, timestamp: d.Int64(), seed: d.Fixed64()}
 	h.proposal = proposalID{process: d.Fixed64(), seq: d.Uvarint()}
-	h.memory = store.MemoryBudget{Capacity: d.Int64(), MaxData: d.Int64()}
-	if min(h.timestamp, h.memory.Capacity, h.memory.MaxData) < 0 {
+	h.memory = store.MemoryBudget{Limit: d.Int64(), Capacity: d.Int64(), MaxData: d.Int64()}
+	if min(h.timestamp, h.memory.Limit, h.memory.Capacity, h.memory.MaxData) < 0 {
 		d.Fail()
 	}
 	x.readUsers(&d)

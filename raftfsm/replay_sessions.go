@@ -78,7 +78,7 @@ func (t *changeTracker) succeeded(c *command.Call, policies session.Policies) {
 		}
 	}
 	by := t.originOf(c.User, strings.ToUpper(c.Spec.FullName()))
-	for _, k := range ps.byOwner[policyOwner{r.Policy, ps.view.Owner(r.Owner)}] {
+	for _, k := range ps.byOwner[policyOwner{r.Policy, session.OwnerOf(r.Owner)}] {
 		if r.Selects(session.IDOf([]byte(k.Key))) {
 			t.mark(by, k)
 		}

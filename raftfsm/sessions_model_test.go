@@ -34,13 +34,23 @@ type policyModel struct {
 	step                           int
 	tombstone, maxAge, maxPerOwner int64
 	keys, otherDB                  map[string]*modelKey
-	ended                          map[[2]string]int64 // by key and owner
+	ended                          map[[2]string]modelTombstone // by key and owner
+	blocks                         map[string]int64             // the end of each owner's block
+}
+
+type modelTombstone struct {
+	at      int64
+	revoked bool
+}
+
+func (m *policyModel) inEffect(ts modelTombstone) bool {
+	return m.now < ts.at+1000*m.tombstone || ts.revoked && m.tombstone > 0 // a run is shorter than a day
 }
 
 func (m *policyModel) end(name string) {
 	if k := m.keys[name]; k != nil && k.owner != "" {
 		if m.tombstone > 0 {
-			m.ended[[2]string{name, k.owner}] = m.now
+			m.ended[[2]string{name, k.owner}] = modelTombstone{at: m.now}
 		}
 		k.owner = ""
 	}
@@ -49,6 +59,28 @@ func (m *policyModel) end(name string) {
 func (m *policyModel) remove(name string) {
 	m.end(name)
 	delete(m.keys, name)
+}
+
+func (m *policyModel) revoke(name, owner string) {
+	if delete(m.keys, name); m.tombstone > 0 {
+		m.ended[[2]string{name, owner}] = modelTombstone{m.now, true}
+	}
+}
+
+// discards removes a key that a tombstone or a block applies to, and reports whether it did.
+func (m *policyModel) discards(name string, k *modelKey) bool {
+	for of, ts := range m.ended {
+		if k.user != k.owner && of[0] == name && (of[1] == k.user || k.user == unreadable) && m.inEffect(ts) {
+			m.remove(name)
+			return true
+		}
+	}
+	if k.user != k.owner && m.now < m.blocks[k.user] {
+		m.end(name)
+		m.revoke(name, k.user)
+		return true
+	}
+	return false
 }
 
 func (k *modelKey) expired(now int64) bool { return k.expireTime != 0 && k.expireTime <= now }
@@ -80,11 +112,8 @@ func (m *policyModel) begin(k *modelKey) bool {
 func (m *policyModel) set(name, user string, expireTime int64) {
 	k := cmp.Or(m.find(name), &modelKey{})
 	m.keys[name], k.user, k.expireTime = k, user, expireTime
-	for of, at := range m.ended {
-		if user != k.owner && of[0] == name && (of[1] == user || user == unreadable) && m.now < at+1000*m.tombstone {
-			m.remove(name)
-			return
-		}
+	if m.discards(name, k) {
+		return
 	}
 	if user != k.owner && user != unreadable {
 		m.end(name)
@@ -113,14 +142,20 @@ func (m *policyModel) sessions(owner string) (names []string) {
 }
 
 func (m *policyModel) maintain(scan bool) {
-	maps.DeleteFunc(m.ended, func(_ [2]string, at int64) bool { return at+1000*m.tombstone <= m.now })
 	for name, k := range m.keys {
-		if expired := k.expired(m.now); scan {
-			if m.begin(k); expired {
-				m.remove(name)
-			}
+		switch expired := k.expired(m.now); {
+		case !scan:
+		case expired && k.owner == "" && (m.now < m.blocks[k.user] || m.inEffect(m.ended[[2]string{name, k.user}])):
+			delete(m.keys, name)
+		case expired:
+			m.begin(k)
+			m.remove(name)
+		case k.owner != "" || !m.discards(name, k):
+			m.begin(k)
 		}
 	}
+	maps.DeleteFunc(m.ended, func(_ [2]string, ts modelTombstone) bool { return !m.inEffect(ts) })
+	maps.DeleteFunc(m.blocks, func(_ string, until int64) bool { return until <= m.now })
 }
 
 func (m *policyModel) forgetSessions() {
@@ -225,12 +260,16 @@ func (r *policyRun) revoke() {
 	names := r.m.sessions(owner)
 	chosen := append(names, r.key())[r.rnd.IntN(len(names)+1)]
 	for _, name := range names {
-		if option == "" || (option == "id") == (name == chosen) {
-			r.m.remove(name)
+		if (option == "" || (option == "id") == (name == chosen)) && r.m.find(name) != nil {
+			r.m.revoke(name, owner)
 		}
 	}
 	if option != "" {
 		option += " " + sessionID(chosen)
+	}
+	if seconds := r.rnd.Int64N(6); seconds < 3 {
+		r.m.blocks[owner] = r.now + 1000*seconds
+		option += fmt.Sprint(" block ", seconds)
 	}
 	r.do("session revoke p " + owner + " " + option)
 }
@@ -245,7 +284,11 @@ func (r *policyRun) expireAndEvict() {
 	}
 	evicted, _ := store.NewEvictor(st, r.rnd.Uint64()).Choose(r.now, 1, 1, 1)
 	for _, e := range r.apply(raftfsm.TickAndEvictionEntry(r.now, nil, evicted...)) {
-		delete([]map[string]*modelKey{r.m.keys, r.m.otherDB}[e.DB], e.Key)
+		if e.DB == 0 {
+			r.m.remove(e.Key)
+		} else {
+			delete(r.m.otherDB, e.Key)
+		}
 	}
 	r.maintain(false)
 }
@@ -267,6 +310,7 @@ func (r *policyRun) step() {
 		r.do("session policy del p")
 		m.forgetSessions()
 		clear(m.ended)
+		clear(m.blocks)
 		r.setPolicy(true)
 	case n < 10:
 		r.setPolicy(false)
@@ -285,18 +329,20 @@ func (r *policyRun) compare() {
 	t, m := r.t, &r.m
 	// At time 0, the view also shows the expired keys that have not been removed.
 	r.nodes[0].store.View(0, 0, func(view *store.Reader) {
-		owners, sessions := map[string]bool{}, 0
+		owners, sessions, unknown := map[string]bool{}, 0, 0
 		for name, k := range m.keys {
 			if e := view.Peek([]byte(name)); e == nil || e.ExpireTime() != k.expireTime || string(e.Value().Bytes()) != `{"u":`+k.user+`}` {
 				t.Fatalf("step %d: %s differs from the model's %+v", m.step, name, k)
 			}
 			if k.owner != "" {
 				owners[k.owner], sessions = true, sessions+1
+			} else if k.user == unreadable {
+				unknown++
 			}
 		}
 		s := view.SessionStats()[0]
-		got := fmt.Sprint(view.Len(), s.Keys, s.Sessions, s.Owners, s.Tombstones)
-		if want := fmt.Sprint(len(m.keys), len(m.keys), sessions, len(owners), len(m.ended)); got != want {
+		got := fmt.Sprint(view.Len(), s.Keys, s.Sessions, s.Owners, s.Unreadable, s.Tombstones)
+		if want := fmt.Sprint(len(m.keys), len(m.keys), sessions, len(owners), unknown, len(m.ended)+len(m.blocks)); got != want {
 			t.Fatalf("step %d: the counts are %s, want %s", m.step, got, want)
 		}
 		var names []string
@@ -316,7 +362,7 @@ func (r *policyRun) compare() {
 // effect as in a simple model, on every node (P6).
 func TestSessionPoliciesMatchModel(t *testing.T) {
 	r := &policyRun{policyLog: newPolicyLog(t), rnd: testkit.Rand(t)}
-	r.m = policyModel{keys: map[string]*modelKey{}, otherDB: map[string]*modelKey{}, ended: map[[2]string]int64{}}
+	r.m = policyModel{keys: map[string]*modelKey{}, otherDB: map[string]*modelKey{}, ended: map[[2]string]modelTombstone{}, blocks: map[string]int64{}}
 	r.setPolicy(true)
 	for range 4000 {
 		r.step()

@@ -227,7 +227,8 @@ func TestRestoreHonorsPolicies(t *testing.T) {
 	}
 }
 
-// A restore reports the keys that a tombstone blocks, and writes them when it is run again later.
+// A restore reports the keys that a tombstone blocks, and writes them when it is run again
+// after they have been lifted.
 func TestRestoreReportsTombstones(t *testing.T) {
 	l := newRestoreLog(t)
 	l.do("session revoke p 2")
@@ -235,7 +236,7 @@ func TestRestoreReportsTombstones(t *testing.T) {
 		t.Errorf("%d keys were blocked, want 1", n)
 	}
 	l.wantKeys("s:a 61000, s:b 61000")
-	l.now += 5000
+	l.do(strings.Replace(webPolicy, "tombstone 5", "tombstone 0", 1))
 	l.repair("SESSION|REVOKE")
 	l.wantKeys("s:a 61000, s:b 61000, s:c 61000")
 }

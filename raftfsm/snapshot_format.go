@@ -37,7 +37,7 @@ import (
 // TTLs require Redis 7.4.
 const (
 	snapshotMagic  = "HOLDFAST"
-	snapshotFormat = 2
+	snapshotFormat = 3
 
 	blockHeadSize = 9       // kind, length, CRC
 	maxPayload    = 1 << 20 // maximum payload bytes per block; written blocks are slightly smaller

@@ -11,6 +11,8 @@ import (
 // reach the same result. The zero MemoryBudget means that there is no memory-limit. See
 // docs/adr/0072-request-memory.md.
 type MemoryBudget struct {
+	// Limit is memory-limit itself, which unlike the other fields does not vary with the load.
+	Limit int64
 	// Capacity is the size of the dataset at which the process would reach memory-limit.
 	Capacity int64
 	// MaxData is the size beyond which no command may grow the dataset, not even one that is
@@ -35,7 +37,9 @@ func (s *Store) SetMemoryBudget(b MemoryBudget) { s.memory.budget.Store(&b) }
 func (s *Store) MemoryBudget() MemoryBudget { return *s.memory.budget.Load() }
 
 // SetMemoryBudget sets the budget of the request, which must not have begun.
-func (tx *Tx) SetMemoryBudget(b MemoryBudget) { tx.Memory = b.forRequest(&tx.Reader, tx.Used()) }
+func (tx *Tx) SetMemoryBudget(b MemoryBudget) {
+	tx.Memory, tx.sessions.memoryLimit = b.forRequest(&tx.Reader, tx.Used()), b.Limit
+}
 
 // MemoryLimit is like RequestMemory.Limit for a read of the view.
 func (f *Frozen) MemoryLimit() int64 {

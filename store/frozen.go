@@ -142,7 +142,7 @@ func (s *Store) Freeze() *Frozen {
 
 func (s *Store) freeze() *Frozen {
 	f := &Frozen{store: s, system: s.sys, seeds: s.seeds, digest: s.digestLocked(), now: s.sys.Timestamp, waiters: s.waiters.list(), dbs: make([]*frozenDB, len(s.dbs))}
-	f.sessions, f.unloaded = s.sessions.shared(), s.Unloaded()
+	f.sessions, f.unloaded = s.sessions.clone(), s.Unloaded()
 	for i := range s.dbs {
 		keys := s.dbs[i].keys
 		f.dbs[i] = &frozenDB{

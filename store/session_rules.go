@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store/ownerpath"
 	"github.com/holdfast/holdfast/store/session"
@@ -15,7 +14,8 @@ import (
 //  1. A session begins when a key gets an owner.
 //  2. It ends when the key is removed or gets another owner or none, and leaves a tombstone.
 //  3. While the tombstone is in effect, a write of the same owner or of an unreadable value removes
-//     the key.
+//     the key, as does the creation of an anonymous hash. A session of a blocked owner is revoked
+//     as soon as it begins.
 //  4. A session expires at most MAXAGE after it began.
 //  5. If a new session puts its owner over MAXPEROWNER, the owner's oldest sessions are ended.
 //
@@ -28,6 +28,8 @@ type sessionRules struct {
 	pending []keyWrite
 	since   int64 // see Tx.BackdateSessions
 	owner   [ownerScratch]byte
+	// memoryLimit is the MemoryBudget.Limit of the log entry.
+	memoryLimit int64
 }
 
 // ownerScratch is the length of the longest owner that is read without allocating.
@@ -37,6 +39,7 @@ const ownerScratch = 256
 type keyWrite struct {
 	table   *session.Table
 	entry   entry
+	created bool
 	ttlOnly bool
 	began   bool // set by evaluate
 }
@@ -48,10 +51,11 @@ const (
 	maxOwnerWork = 50 << 20
 
 	sessionLookupWork = 1500
-	sessionNameWork   = 3              // per byte of a key name, for its ID
-	sessionRecordWork = 200            // per record that is read sequentially
-	sessionChangeWork = 4 * ChangeWork // to add or remove a session or a tombstone
-	sessionTableWork  = 512            // per table saved for Undo
+	sessionCountWork  = 10 * sessionLookupWork // to count an owner's sessions
+	sessionHashWork   = 3                      // per byte of the name of a key or an owner
+	sessionRecordWork = 200                    // per record that is read sequentially
+	sessionChangeWork = 4 * ChangeWork         // to add or remove a session or a tombstone
+	sessionTableWork  = 512                    // per table saved for Undo
 )
 
 // tableFor returns the table of the policy that applies to e, or nil.
@@ -80,16 +84,16 @@ func (x *sessionRules) save() {
 }
 
 // edit prepares and charges for adding or removing n sessions or tombstones.
-func (x *sessionRules) edit(n int) *collection.Log {
+func (x *sessionRules) edit(n int) *session.Log {
 	x.save()
 	x.tx.work += sessionChangeWork * int64(n)
 	x.tx.hold(2 * recordBytes * n)
-	return &x.tx.undo.edits
+	return &x.tx.undo.records
 }
 
 // lookup returns the session that e holds. If there is none, only the result's Key is set.
 func (x *sessionRules) lookup(t *session.Table, e entry) (s session.Session, found bool) {
-	x.tx.work += sessionLookupWork + sessionNameWork*int64(len(e.key()))
+	x.tx.work += sessionLookupWork + sessionHashWork*int64(len(e.key()))
 	key := session.Key{ID: session.IDOf(aliasBytes(e.key())), Hash: e.hash}
 	s, found = t.Session(key)
 	s.Key = key
@@ -106,23 +110,15 @@ func (x *sessionRules) readOwner(t *session.Table, e entry) valueOwner {
 // the entry ahead of the scan, so that a logout leaves a tombstone as soon as the policy exists. A
 // command that has exceeded the work limit will be undone, so its lookups read no more values.
 func (x *sessionRules) accessed(e entry) {
-	if t := x.tableFor(e); t != nil && !indexed(t, e) && e.version != x.tx.op && x.tx.Left() >= 0 {
-		x.adopt(t, e)
+	t := x.tableFor(e)
+	if t == nil || indexed(t, e) || e.version == x.tx.op || x.tx.Left() < 0 {
+		return
 	}
-}
-
-// adopt begins a session for a key that predates the policy, unless it has one or has no owner. The
-// session is valid only if the kind is Owned.
-func (x *sessionRules) adopt(t *session.Table, e entry) (session.Session, ownerpath.Kind) {
-	s, found := x.lookup(t, e)
-	if found {
-		return s, ownerpath.Owned
+	if s, found := x.lookup(t, e); !found {
+		if v := x.readOwner(t, e); v.kind == ownerpath.Owned && !x.isLate(t, s.Key, &v) && !x.isBlocked(t, v.owner) {
+			x.begin(t, s.Key, v.owner, x.tx.now)
+		}
 	}
-	v := x.readOwner(t, e)
-	if v.kind == ownerpath.Owned {
-		s = x.begin(t, s.Key, v.owner, x.tx.now)
-	}
-	return s, v.kind
 }
 
 func (x *sessionRules) begin(t *session.Table, key session.Key, owner session.Owner, since int64) session.Session {
@@ -136,6 +132,28 @@ func (x *sessionRules) end(t *session.Table, s *session.Session, cause session.C
 		cause = session.MaxAge
 	}
 	t.End(x.edit(2), s, cause, x.tx.now)
+	x.trim(t)
+}
+
+// block blocks an owner for the given time, or lifts the block if that is 0.
+func (x *sessionRules) block(t *session.Table, owner session.Owner, seconds int64) {
+	t.Block(x.edit(2), owner, x.tx.now+seconds*1000)
+	x.trim(t)
+}
+
+// trim makes room for the tombstone that has just been added. MaintainSessions removes any further
+// excess.
+func (x *sessionRules) trim(t *session.Table) {
+	if exceedsShare(x.tx.store, t, x.memoryLimit) {
+		t.DropTombstone(x.edit(1), x.tx.now)
+	}
+}
+
+// setUnreadable records whether a key that holds no session is unreadable.
+func (x *sessionRules) setUnreadable(t *session.Table, key session.Key, unreadable bool) {
+	if t.IsUnreadable(key) != unreadable {
+		t.SetUnreadable(x.edit(1), key, unreadable)
+	}
 }
 
 // ending ends the session of an entry that is about to expire or be evicted.
@@ -143,25 +161,31 @@ func (x *sessionRules) ending(e entry, cause session.Cause) {
 	if t := x.tableFor(e); t != nil {
 		if s, found := x.lookup(t, e); found {
 			x.end(t, &s, cause)
+		} else {
+			x.setUnreadable(t, s.Key, false)
 		}
 	}
 }
 
-// fieldsExpired must be called right after the expired fields of a hash were removed. It ends the
-// session if the field with the owner was among them. Otherwise the owner is unchanged, so the
-// write needs no evaluation, which could be expensive.
-func (x *sessionRules) fieldsExpired(e entry) {
+// ownerFieldExpired reports whether e is a hash in which a field that an owner path reads has
+// expired.
+func (x *sessionRules) ownerFieldExpired(e entry) bool {
 	t := x.tableFor(e)
-	if t == nil {
-		return
+	return t != nil && slices.ContainsFunc(t.Policy.Owners, func(path *ownerpath.Path) bool {
+		field, _ := x.tx.store.seeds.ownerField(path, e.keys.borrow(e.value))
+		return field.ExpireTime != 0 && field.ExpireTime <= x.tx.now
+	})
+}
+
+// fieldsExpired must be called right after the expired fields of a hash were removed. It ends the
+// session if the owner was among them. Otherwise the owner is unchanged, so the write needs no
+// evaluation, which could be expensive.
+func (x *sessionRules) fieldsExpired(e entry, lostOwner bool) {
+	if lostOwner || !e.linked {
+		x.ending(e, session.Expired)
+	} else if x.tableFor(e) != nil {
+		x.pending = x.pending[:len(x.pending)-1]
 	}
-	if e.linked {
-		if text, readable := x.tx.store.seeds.ownerText(&t.Policy.Scope, e.keys.borrow(e.value)); !readable || len(text) > 0 {
-			x.pending = x.pending[:len(x.pending)-1]
-			return
-		}
-	}
-	x.ending(e, session.Expired)
 }
 
 // written records a change to e. added is the resulting change in the number of keys.
@@ -174,7 +198,7 @@ func (x *sessionRules) written(e entry, added int64, ttlOnly bool) {
 		x.save()
 		t.Keys += added
 	}
-	x.pending = append(x.pending, keyWrite{table: t, entry: e, ttlOnly: ttlOnly})
+	x.pending = append(x.pending, keyWrite{table: t, entry: e, created: added > 0, ttlOnly: ttlOnly})
 }
 
 // enforce evaluates the pending writes. If bounded is set, it stops when the work limit is
@@ -216,66 +240,79 @@ func (x *sessionRules) evaluate(w *keyWrite) (began bool) {
 	t, e := w.table, w.entry
 	s, found := x.lookup(t, e)
 	switch {
+	case !e.linked && e.keys.find(e.hash, aliasBytes(e.key())).header != nil:
+		return false // the command has recreated the key, so a later write covers it
+	case !e.linked && found:
+		x.end(t, &s, session.Deleted)
+		return false
 	case !e.linked:
-		// If the command has recreated the key, a later write covers it.
-		if found && e.keys.find(e.hash, aliasBytes(e.key())).header == nil {
-			x.end(t, &s, session.Deleted)
+		x.setUnreadable(t, s.Key, false)
+		return false
+	case !w.ttlOnly:
+		v := x.readOwner(t, e)
+		if v.work > maxOwnerWork && x.enforcing() {
+			x.tx.Abort(resp.ErrSessionValue)
 		}
-		return false
-	case w.ttlOnly:
-		if found {
-			x.cap(t, e, &s)
+		if !found || !x.continues(t, &s, &v) {
+			if found {
+				x.end(t, &s, session.Overwritten)
+			}
+			v.fragment = w.created && e.value.typ() == TypeHash
+			s, found = x.admit(t, e, s.Key, &v)
+			began = found
 		}
-		return false
-	}
-	v := x.readWritten(t, e)
-	same := found && v.kind == ownerpath.Owned && v.owner == s.Owner
-	blocked := !same && x.blocks(t, s.Key, &v)
-	if same || found && v.kind == ownerpath.Unreadable && !blocked {
-		x.cap(t, e, &s)
-		return false
 	}
 	if found {
-		x.end(t, &s, session.Overwritten)
-	}
-	switch {
-	case blocked:
-		x.save()
-		t.Blocked++
-		x.remove(t, e, ClassGeneric, "del")
-	case v.kind == ownerpath.Owned:
-		s = x.begin(t, s.Key, v.owner, cmp.Or(x.since, x.tx.now))
 		x.cap(t, e, &s)
-		return true
 	}
-	return false
+	return began
 }
 
-// readWritten reads the owner of a value that the command has written.
-func (x *sessionRules) readWritten(t *session.Table, e entry) valueOwner {
-	v := x.readOwner(t, e)
-	if v.work > maxOwnerWork && x.enforcing() {
-		x.tx.Abort(resp.ErrSessionValue)
-	}
+// continues reports whether a write of v leaves its key with the same session.
+func (x *sessionRules) continues(t *session.Table, s *session.Session, v *valueOwner) bool {
 	if v.kind == ownerpath.Unreadable {
-		x.save()
-		t.Unreadable++
+		return !x.isLate(t, s.Key, v)
 	}
-	return v
+	return v.kind == ownerpath.Owned && v.owner == s.Owner
 }
 
-// blocks reports whether rule 3 applies to a write.
-func (x *sessionRules) blocks(t *session.Table, key session.Key, v *valueOwner) bool {
-	if v.kind == ownerpath.Anonymous || !x.enforcing() {
+// admit applies rules 1 and 3 to a key that holds no session, and returns the session that has
+// begun, if any.
+func (x *sessionRules) admit(t *session.Table, e entry, key session.Key, v *valueOwner) (s session.Session, began bool) {
+	late := x.isLate(t, key, v)
+	x.setUnreadable(t, key, v.kind == ownerpath.Unreadable && !late)
+	if v.kind == ownerpath.Owned && !late {
+		s = x.begin(t, key, v.owner, cmp.Or(x.since, x.tx.now))
+		if !x.isBlocked(t, v.owner) {
+			return s, true
+		}
+		// The tombstone stops a request that saves the session again after the block has ended.
+		x.end(t, &s, session.Revoked)
+	} else if !late {
+		return s, false
+	}
+	x.save()
+	t.Blocked++
+	x.remove(t, e, ClassGeneric, "del")
+	return s, false
+}
+
+func (x *sessionRules) isBlocked(t *session.Table, owner session.Owner) bool {
+	return x.enforcing() && t.IsBlocked(owner, x.tx.now)
+}
+
+// isLate reports whether one of the key's tombstones applies to v.
+func (x *sessionRules) isLate(t *session.Table, key session.Key, v *valueOwner) bool {
+	if v.kind == ownerpath.Anonymous && !v.fragment || !x.enforcing() {
 		return false
 	}
-	var owner *session.Owner
+	x.tx.work += sessionLookupWork
 	if v.kind == ownerpath.Owned {
-		owner = &v.owner
+		return t.HasTombstone(key.ID, v.owner, x.tx.now)
 	}
-	blocks, examined := t.Blocks(key, owner, x.tx.now)
-	x.tx.work += sessionLookupWork + waiterWork*int64(examined)
-	return blocks
+	late, examined := t.HasAnyTombstone(key.ID, x.tx.now)
+	x.tx.work += waiterWork * int64(examined)
+	return late
 }
 
 // cap applies rule 4 and reports whether it changed the expire time.
@@ -292,13 +329,18 @@ func (x *sessionRules) cap(t *session.Table, e entry, s *session.Session) bool {
 func (x *sessionRules) limitOwner(t *session.Table, e entry) {
 	begun, found := x.lookup(t, e)
 	limit := int(t.Policy.MaxPerOwner)
-	if !found || t.Count(begun.Owner) <= limit {
+	if !found {
 		return
 	}
-	live := x.dropExpired(t, t.Oldest(begun.Owner, limit+session.MaxBatch))
+	list := t.Oldest(begun.Owner, limit+session.MaxBatch)
+	if len(list) <= limit {
+		x.tx.work += sessionRecordWork * int64(len(list))
+		return
+	}
+	live := x.dropExpired(t, list)
+	excess := len(live) - limit
 	live = slices.DeleteFunc(live, func(s session.Session) bool { return s.Key == begun.Key })
-	excess := max(t.Count(begun.Owner)-limit, 0)
-	x.endAll(t, live[:min(len(live), excess, session.MaxBatch)], session.MaxPerOwner)
+	x.endAll(t, live[:max(excess, 0)], session.MaxPerOwner)
 }
 
 // dropExpired ends the sessions in list whose keys have expired, and returns the others.
@@ -354,6 +396,21 @@ func (x *sessionRules) replaced(db int) {
 	}
 }
 
+// swapped applies the tombstones to the keys of two databases that have just been swapped. A
+// background scan would leave ended sessions readable in the meantime.
+func (x *sessionRules) swapped(a, b int) {
+	defer x.reset()
+	for i := range x.tx.store.sessions {
+		t := &x.tx.store.sessions[i]
+		if db := t.Policy.DB; db != a && db != b || t.TombstoneBytes() == 0 || !x.enforcing() {
+			continue
+		}
+		if x.scan(t, x.tx.work+x.tx.Left()); t.State != session.Ready {
+			x.tx.Abort(resp.ErrSessionSwap)
+		}
+	}
+}
+
 // promoted schedules rule 4 for all sessions when the cluster starts accepting writes.
 func (x *sessionRules) promoted() {
 	for i := range x.tx.store.sessions {
@@ -383,13 +440,17 @@ func (x *sessionRules) scan(t *session.Table, until int64) {
 }
 
 func (x *sessionRules) visit(t *session.Table, e entry) {
-	s, kind := x.adopt(t, e)
+	s, found := x.lookup(t, e)
 	if t.State == session.Indexing {
-		if t.Keys++; kind == ownerpath.Unreadable {
-			t.Unreadable++
+		if !found {
+			v := x.readOwner(t, e)
+			s, found = x.admit(t, e, s.Key, &v)
+		}
+		if e.linked {
+			t.Keys++
 		}
 	}
-	if kind == ownerpath.Owned && x.cap(t, e, &s) {
+	if found && x.cap(t, e, &s) {
 		x.tx.notify(ClassGeneric, "expire", t.Policy.DB, e.key())
 	}
 }

@@ -1,11 +1,8 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"slices"
-
-	"github.com/dchest/siphash"
 
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/store/ownerpath"
@@ -99,12 +96,12 @@ func (tables sessionTables) stats() (list []session.Stats) {
 	return list
 }
 
-// shared returns an immutable copy of the tables.
-func (tables sessionTables) shared() sessionTables {
+// clone returns an independent copy of the tables; see session.Table.Clone.
+func (tables sessionTables) clone() (copies sessionTables) {
 	for i := range tables {
-		tables[i].Share()
+		copies = append(copies, tables[i].Clone())
 	}
-	return slices.Clone(tables)
+	return copies
 }
 
 // valueOwner is the result of reading a value's owner.
@@ -112,45 +109,54 @@ type valueOwner struct {
 	kind  ownerpath.Kind
 	owner session.Owner // set if kind is Owned
 	work  int64
+	// fragment is set for a hash that the write has created. A library that saves only the changed
+	// fields recreates an ended session in this way, without its owner.
+	fragment bool
 }
 
-// readOwner reads the owner of a value in the given scope. buf is scratch space and may be nil.
-func (s *seeds) readOwner(scope *session.Scope, v Value, buf []byte) (result valueOwner) {
-	if scope.Owner == nil {
+// readOwner reads the owner of a value in the given scope. The first path that finds an owner wins.
+// Otherwise the value is anonymous if any path finds it so. buf is scratch space and may be nil.
+func (s *seeds) readOwner(scope *session.Scope, v Value, buf []byte) valueOwner {
+	switch {
+	case v.typ == TypeString && v.size == 0: // some libraries create a key empty and then rename it
+		return valueOwner{kind: ownerpath.Anonymous}
+	case !scope.HasOwner():
 		return valueOwner{kind: ownerpath.Owned}
 	}
-	text, readable := s.ownerText(scope, v)
-	if !readable {
-		return valueOwner{kind: ownerpath.Unreadable}
+	result := valueOwner{kind: ownerpath.Unreadable}
+	for _, path := range scope.Owners {
+		field, ok := s.ownerField(path, v)
+		if !ok {
+			continue
+		}
+		if v.typ == TypeHash {
+			result.work += ChangeWork
+		}
+		read := path.Read(buf, field.Value, maxOwnerWork-result.work)
+		switch result.work += read.Work + sessionHashWork*int64(len(read.Owner)); {
+		case result.work > maxOwnerWork:
+			return valueOwner{kind: ownerpath.Unreadable, work: result.work}
+		case read.Kind == ownerpath.Owned:
+			return valueOwner{kind: ownerpath.Owned, owner: session.OwnerOf(read.Owner), work: result.work}
+		case read.Kind == ownerpath.Anonymous:
+			result.kind = ownerpath.Anonymous
+		}
 	}
-	if v.typ == TypeHash {
-		result.work = ChangeWork
-	}
-	read := scope.Owner.Read(buf, text, maxOwnerWork)
-	return valueOwner{kind: read.Kind, owner: s.owner(read.Owner), work: result.work + read.Work}
+	return result
 }
 
-// ownerText returns the string or hash field that contains a value's owner, which is empty for a
-// missing field. readable is false if the scope has no owners or expects another type.
-func (s *seeds) ownerText(scope *session.Scope, v Value) (text []byte, readable bool) {
-	if scope.Owner == nil {
-		return nil, false
+// ownerField returns the hash field that a path reads, which is empty if it is missing, or a field
+// that holds the whole string. ok is false if the path expects another type.
+func (s *seeds) ownerField(path *ownerpath.Path, v Value) (field collection.Field, ok bool) {
+	switch name, inHash := path.Field(); {
+	case inHash && v.typ == TypeHash:
+		hash := collection.HashOf(v.Body().Borrow(), s.value)
+		field, _ = hash.Get(name)
+		return field, true
+	case !inHash && v.typ == TypeString:
+		return collection.Field{Value: v.Bytes()}, true
 	}
-	name, inHash := scope.Owner.Field()
-	if !inHash || v.typ != TypeHash {
-		return v.Bytes(), !inHash && v.typ == TypeString
-	}
-	hash := collection.HashOf(v.Body().Borrow(), s.value)
-	field, _ := hash.Get(name)
-	return field.Value, true
-}
-
-// owner returns the keyed hash of an owner's name.
-func (s *seeds) owner(name []byte) (owner session.Owner) {
-	a, b := siphash.Hash128(s.key[0], s.key[1], name)
-	binary.BigEndian.PutUint64(owner[:], a)
-	binary.BigEndian.PutUint64(owner[8:], b)
-	return owner
+	return field, false
 }
 
 // Classify reports whether the value of e would have an owner in the given scope.
@@ -168,8 +174,10 @@ func (f *Frozen) Classify(scope *session.Scope, rec *Record) ownerpath.Kind {
 // SessionStats returns the statistics of all policies, sorted by name.
 func (r *Reader) SessionStats() []session.Stats { return r.store.sessions.stats() }
 
-// SessionState returns the state of p, which must be one of System.Policies.
-func (r *Reader) SessionState(p *session.Policy) session.State { return r.store.sessions.find(p).State }
+// PolicyStats returns the statistics of p, which must be one of System.Policies.
+func (r *Reader) PolicyStats(p *session.Policy) session.Stats {
+	return r.store.sessions.find(p).Stats()
+}
 
 // EachSession calls fn for an owner's oldest live sessions, up to session.MaxBatch of them. p must
 // be one of System.Policies. The result is incomplete while p is indexing.
@@ -177,8 +185,8 @@ func (r *Reader) EachSession(p *session.Policy, owner []byte, fn func(s *session
 	defer r.Select(r.db)
 	r.Select(p.DB)
 	t := r.store.sessions.find(p)
-	list := t.Oldest(r.store.seeds.owner(owner), session.MaxBatch)
-	r.Spend(sessionLookupWork + sessionRecordWork*int64(len(list)))
+	list := t.Oldest(session.OwnerOf(owner), session.MaxBatch)
+	r.Spend(sessionLookupWork + sessionHashWork*int64(len(owner)) + sessionRecordWork*int64(len(list)))
 	for i := range list {
 		if e := r.live(r.store.entryOf(t, &list[i])); e != nil {
 			fn(&list[i], e)
@@ -193,7 +201,11 @@ func (tx *Tx) RevokeSessions(r *session.Revocation) (ended, remaining int) {
 	x := &tx.sessions
 	x.settle()
 	defer x.reset()
-	t, owner := tx.store.sessions.find(tx.store.sys.Policies.Find(r.Policy)), tx.store.seeds.owner(r.Owner)
+	t, owner := tx.store.sessions.find(tx.store.sys.Policies.Find(r.Policy)), session.OwnerOf(r.Owner)
+	tx.work += sessionCountWork + sessionHashWork*int64(len(r.Owner))
+	if r.Block != nil {
+		x.block(t, owner, *r.Block)
+	}
 	if r.Only != nil {
 		list := x.dropExpired(t, t.WithID(owner, *r.Only))
 		x.endAll(t, list, session.Revoked)
@@ -233,15 +245,15 @@ const (
 	tombstoneSlack = 1000
 )
 
-// MaintainSessions spends a few milliseconds on removing expired tombstones and on applying new or
-// changed policies to existing keys.
+// MaintainSessions spends a few milliseconds on removing expired or excess tombstones, and on
+// applying new or changed policies to existing keys.
 func (tx *Tx) MaintainSessions() {
 	x, tables := &tx.sessions, tx.store.sessions
 	x.settle()
 	defer x.reset()
 	for i, until := 0, tx.work+maintenanceWork; i < len(tables); i++ {
-		for t := &tables[i]; tx.work < until && t.HasExpiredTombstone(tx.now); {
-			t.DropOldestTombstone(x.edit(1))
+		for t := &tables[i]; tx.work < until && (exceedsShare(tx.store, t, x.memoryLimit) || t.HasExpiredTombstone(tx.now)); {
+			t.DropTombstone(x.edit(1), tx.now)
 		}
 	}
 	for i, until := 0, tx.work+maintenanceWork; i < len(tables); i++ {
@@ -249,6 +261,17 @@ func (tx *Tx) MaintainSessions() {
 			x.scan(&tables[i], until)
 		}
 	}
+}
+
+// tombstoneShare is the inverse of the share of maxmemory and memory-limit that tombstones may use.
+const tombstoneShare = 10
+
+// exceedsShare reports whether t has too many tombstones. All policies get an equal share, so that
+// one application cannot displace another's revocations. memoryLimit is 0 if there is none.
+func exceedsShare(s *Store, t *session.Table, memoryLimit int64) bool {
+	needed := t.TombstoneBytes() * tombstoneShare * int64(len(s.sessions))
+	maxMemory := s.sys.Settings.MaxMemory
+	return maxMemory > 0 && needed > maxMemory || memoryLimit > 0 && needed > memoryLimit
 }
 
 // mayScan reports whether t has keys to visit. Indexing adds sessions, so it pauses if the dataset
@@ -262,9 +285,10 @@ func mayScan(t *session.Table, full bool) bool {
 func (s *Store) SessionMaintenanceDue(now int64) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	full := s.Used() >= s.MemoryBudget().forRequest(nil, 0).maxData
+	budget := s.MemoryBudget()
+	full := s.Used() >= budget.forRequest(nil, 0).maxData
 	for i := range s.sessions {
-		if t := &s.sessions[i]; mayScan(t, full) || t.HasExpiredTombstone(now-tombstoneSlack) {
+		if t := &s.sessions[i]; mayScan(t, full) || exceedsShare(s, t, budget.Limit) || t.HasExpiredTombstone(now-tombstoneSlack) {
 			return true
 		}
 	}
@@ -284,9 +308,6 @@ func (f *Frozen) Sessions() SessionView { return SessionView{f.sessions, f.seeds
 // Tables returns one table for each policy, in the order of System.Policies. The caller must not
 // modify them.
 func (v SessionView) Tables() []session.Table { return v.tables }
-
-// Owner returns the form in which tables store an owner's name.
-func (v SessionView) Owner(name []byte) session.Owner { return v.seeds.owner(name) }
 
 // Session returns the session that rec holds under policy p, which must apply to the key. Neither
 // has to be part of the view. If the view does not contain the session, its Since is 0.
@@ -315,7 +336,7 @@ func (s *Store) LoadSessionTables(take func(n int) ([]byte, error)) error {
 // LoadTombstones copies the tombstones and totals from a view into a store that is being loaded and
 // has no sessions yet. The policies will index any keys that are not passed to LoadSession.
 func (s *Store) LoadTombstones(from SessionView) {
-	s.sessions = from.tables.with(s.sys.Policies)
+	s.sessions = from.tables.clone().with(s.sys.Policies)
 	for i := range s.sessions {
 		s.sessions[i].Reindex()
 	}
@@ -324,6 +345,6 @@ func (s *Store) LoadTombstones(from SessionView) {
 // LoadSession adds the session of a key that was passed to LoadRecord. p must be one of
 // System.Policies.
 func (s *Store) LoadSession(p *session.Policy, of *session.Session) {
-	s.sessions.find(p).Begin(&s.tx.undo.edits, of)
-	s.tx.undo.edits.Reset()
+	s.sessions.find(p).Begin(&s.tx.undo.records, of)
+	s.tx.undo.records.Reset()
 }

@@ -216,6 +216,7 @@ func (tx *Tx) Expire(v ExpiredKey) bool {
 		return false
 	}
 	tx.expire(v.DB, e)
+	tx.sessions.settle() // charges the work before the caller decides on the next key
 	return true
 }
 
@@ -248,7 +249,8 @@ func (tx *Tx) FlushAll() {
 }
 
 // Swap exchanges two databases in O(1). It changes the version of every key in both databases and
-// records a ClassFlushed event for each database.
+// records a ClassFlushed event for each database. If a session policy for either database has
+// tombstones, Swap also has to apply them, which takes O(N) time and can abort the request.
 func (tx *Tx) Swap(a, b int) {
 	if a == b {
 		return
@@ -262,6 +264,7 @@ func (tx *Tx) Swap(a, b int) {
 	}
 	tx.keysReplaced("swap", a)
 	tx.keysReplaced("swap", b)
+	tx.sessions.swapped(a, b)
 }
 
 func (tx *Tx) saveDatabases() {
@@ -362,11 +365,11 @@ func (tx *Tx) expire(db int, e entry) entry {
 		tx.notify(ClassExpired, "expired", db, e.key())
 		return entry{}
 	}
-	fields := e.keys.borrow(e.value).Len()
+	fields, losesOwner := e.keys.borrow(e.value).Len(), tx.sessions.ownerFieldExpired(e)
 	rest := tx.editExpired(e)
 	tx.work += expiryWork(e.keys.borrow(e.value), rest)
 	tx.replace(e, rest, tx.version())
-	tx.sessions.fieldsExpired(e)
+	tx.sessions.fieldsExpired(e, losesOwner)
 	tx.notify(ClassHash, EventFieldsExpired, db, e.key())
 	tx.events[len(tx.events)-1].Number = uint64(fields - rest.Len())
 	if e.linked {

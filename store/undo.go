@@ -4,12 +4,14 @@ import (
 	"slices"
 
 	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // undo is the undo log of a command.
 type undo struct {
 	changes []change // oldest first
 	edits   collection.Log
+	records session.Log
 	start   Savepoint
 	// These fields hold the value of len(changes) when the databases, the system state and the
 	// session tables were last saved. Each needs to be saved only once between two savepoints.
@@ -113,6 +115,7 @@ func (u *undo) saveSessions(tables sessionTables) bool {
 func (tx *Tx) commit() {
 	u := &tx.undo
 	u.edits.Reset()
+	u.records.Reset()
 	if len(u.changes) == 0 {
 		return
 	}
@@ -146,6 +149,7 @@ type Savepoint struct {
 	held                              int64
 	ops, op, rng                      uint64
 	edits                             collection.Savepoint
+	records                           session.Savepoint
 }
 
 // Savepoint returns a savepoint for the current state. The savepoint is valid until the command
@@ -155,7 +159,8 @@ func (tx *Tx) Savepoint() Savepoint {
 	tx.undo.last, tx.held.values = len(tx.undo.changes), nil // UndoTo needs the current values
 	return Savepoint{
 		changes: tx.undo.last, events: len(tx.events), recorded: len(tx.changes), merged: len(tx.merges.overwritten),
-		held: tx.held.bytes, ops: tx.store.sys.Ops, op: tx.op, rng: tx.rng, edits: tx.undo.edits.Savepoint(),
+		held: tx.held.bytes, ops: tx.store.sys.Ops, op: tx.op, rng: tx.rng,
+		edits: tx.undo.edits.Savepoint(), records: tx.undo.records.Savepoint(),
 	}
 }
 
@@ -164,6 +169,7 @@ func (tx *Tx) UndoTo(p Savepoint) {
 	u := &tx.undo
 	tx.sessions.reset()
 	u.edits.Rollback(p.edits)
+	u.records.Rollback(p.records)
 	for i := len(u.changes) - 1; i >= p.changes; i-- {
 		tx.revert(&u.changes[i])
 	}

@@ -167,8 +167,8 @@ func (s *site) list(t *testing.T, want int) []testkit.Reply {
 func (s *site) revoke(t *testing.T, want int64, options ...string) {
 	t.Helper()
 	reply := s.do(t, append([]string{"SESSION", "REVOKE", s.Name, owner}, options...)...)
-	if reply.Elems[0].Int() != want || reply.Elems[1].Int() != 0 {
-		t.Fatalf("%s: SESSION REVOKE = %v, want [%d 0]", s.Name, reply, want)
+	if m := reply.Map(); m["ended"].Int() != want || m["remaining"].Int() != 0 || m["unreadable"].Int() != 0 {
+		t.Fatalf("%s: SESSION REVOKE = %v, want %d ended and no others", s.Name, reply, want)
 	}
 }
 

@@ -35,7 +35,7 @@ func TestPromotedStandbyEnforcesPolicy(t *testing.T) {
 			a.login("bob", "revoked")
 			b.follow(a)
 			a.login("eve", "deleted", "overwritten")
-			a.expect("SESSION REVOKE web bob", "[:1 :0]")
+			a.expect("SESSION REVOKE web bob", `[$"ended" :1 $"remaining" :0 $"unreadable" :0]`)
 			a.login("bob", "revoked")
 			a.do("DEL sess:deleted")
 			a.do("SET sess:overwritten {}")
@@ -60,7 +60,7 @@ func TestPromotedStandbyEnforcesPolicy(t *testing.T) {
 					return testkit.Check(ttl > 3000 && ttl <= 3600, "the TTL is %d", ttl)
 				})
 			}
-			b.expect("SESSION REVOKE web ann", "[:2 :0]")
+			b.expect("SESSION REVOKE web ann", `[$"ended" :2 $"remaining" :0 $"unreadable" :0]`)
 			b.login("ann", "copied", "streamed", "new")
 			b.expect("KEYS *", `*[$"sess:new"]`)
 		})
@@ -87,7 +87,7 @@ func TestPromotionReportsMissingPolicy(t *testing.T) {
 	b.refuse(forcePromote, finding)
 	b.do("SESSION POLICY SET " + webPolicy)
 	b.do("STANDBY PROMOTE SINCE " + b.field("complete-until") + " IGNOREPREFLIGHT")
-	b.expect("SESSION REVOKE web ann", "[:1 :0]")
+	b.expect("SESSION REVOKE web ann", `[$"ended" :1 $"remaining" :0 $"unreadable" :0]`)
 }
 
 // A Redis replica receives every removal and every expire time that results from a policy.

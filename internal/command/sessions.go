@@ -2,8 +2,10 @@ package command
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/decimal"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/ownerpath"
@@ -19,7 +21,7 @@ const (
 
 // SessionSpecs returns the SESSION command. See docs/guides/session-policies.md.
 func SessionSpecs() []*Spec {
-	const scope = "PREFIX prefix [IDLENGTH len] [OWNER path]"
+	const scope = "PREFIX prefix [IDLENGTH len] [OWNER path [OWNER path ...]]"
 	container := &Spec{
 		Name: "session", Arity: -2, Since: "1.0.0", Newer: true, Complexity: "Depends on subcommand.",
 		Summary: "Manages session policies, and lists or revokes a user's sessions.",
@@ -43,8 +45,8 @@ func SessionSpecs() []*Spec {
 			Do: Reads(parseRevocation, listSessions),
 		},
 		{
-			Name: "revoke", Arity: -4, Flags: FlagImplicitKeys, Complexity: "O(log N) for each session ended", Syntax: "name owner [ID id | EXCEPT id]",
-			Summary: "Ends up to 1,000 sessions of an owner. Returns the number ended and the number remaining.", Secret: hideOwner,
+			Name: "revoke", Arity: -4, Flags: FlagImplicitKeys, Complexity: "O(log N) for each session ended", Syntax: "name owner [ID id | EXCEPT id] [BLOCK seconds]",
+			Summary: "Ends up to 1,000 sessions of an owner. Counts those ended, those remaining, and the keys with an unknown owner.", Secret: hideOwner,
 			Do: Writes(parseRevocation, revokeSessions),
 		},
 		HelpSpec(container, container.Since),
@@ -114,11 +116,12 @@ func listPolicies(tx *store.Tx) resp.Value {
 		p := s.Policy
 		list = append(list, resp.Map(
 			name("name"), name(p.Name), name("db"), number(int64(p.DB)),
-			name("prefix"), name(p.Prefix), name("idlength"), number(p.IDLength), name("owner"), name(p.Path()),
+			name("prefix"), name(p.Prefix), name("idlength"), number(p.IDLength), name("owner"), resp.Array(resp.BulkStrings(p.Paths())...),
 			name("tombstone"), number(p.Tombstone), name("maxage"), number(p.MaxAge), name("maxperowner"), number(p.MaxPerOwner),
 			name("state"), name(s.State.String()),
 			name("keys"), number(s.Keys), name("sessions"), number(s.Sessions), name("owners"), number(s.Owners),
-			name("tombstones"), number(s.Tombstones), name("blocked"), number(s.Blocked), name("unreadable"), number(s.Unreadable),
+			name("unreadable"), number(s.Unreadable), name("tombstones"), number(s.Tombstones),
+			name("blocked"), number(s.Blocked), name("dropped"), number(s.Dropped),
 		))
 	}
 	return resp.Array(list...)
@@ -136,27 +139,39 @@ func (c *Call) Revocation() *session.Revocation {
 
 func parseRevocation(args [][]byte) (*session.Revocation, error) {
 	r := &session.Revocation{Policy: string(args[2]), Owner: args[3]}
-	switch {
-	case len(r.Owner) == 0:
+	if len(r.Owner) == 0 {
 		return nil, resp.ErrSessionOwner
-	case len(args) == 4:
-		return r, nil
-	case len(args) != 6:
-		return nil, resp.ErrSyntax
 	}
-	id, ok := session.ParseID(args[5])
-	switch {
-	case is(args[4], "id"):
-		r.Only = &id
-	case is(args[4], "except"):
-		r.Except = &id
-	default:
-		return nil, resp.ErrSyntax
-	}
-	if !ok {
-		return nil, resp.ErrSessionID
+	for pair := range slices.Chunk(args[4:], 2) {
+		if err := setRevocationOption(r, pair); err != nil {
+			return nil, err
+		}
 	}
 	return r, nil
+}
+
+func setRevocationOption(r *session.Revocation, pair [][]byte) error {
+	switch option := pair[0]; {
+	case len(pair) < 2:
+	case is(option, "block") && r.Block == nil:
+		seconds, ok := decimal.Parse(pair[1])
+		if r.Block = &seconds; !ok || seconds < 0 || seconds > session.MaxSeconds {
+			return resp.ErrSessionBlock
+		}
+		return nil
+	case (is(option, "id") || is(option, "except")) && r.Only == nil && r.Except == nil:
+		id, ok := session.ParseID(pair[1])
+		if !ok {
+			return resp.ErrSessionID
+		}
+		if is(option, "id") {
+			r.Only = &id
+		} else {
+			r.Except = &id
+		}
+		return nil
+	}
+	return resp.ErrSyntax
 }
 
 // checkPrefix returns an error unless the caller u, which is nil for the server itself, may run the
@@ -189,9 +204,9 @@ func searchablePolicy(r *store.Reader, name, command string, access acl.Access) 
 	switch err := checkPrefix(r.Caller(), command, access, &p.Scope); {
 	case err != nil:
 		return nil, err
-	case p.Owner == nil:
+	case !p.HasOwner():
 		return nil, resp.ErrPolicyWithoutOwner
-	case r.SessionState(p) == session.Indexing:
+	case r.PolicyStats(p).State == session.Indexing:
 		return nil, resp.ErrPolicyIndexing
 	}
 	return p, nil
@@ -212,11 +227,15 @@ func listSessions(r *store.Reader, op *session.Revocation) resp.Value {
 }
 
 func revokeSessions(tx *store.Tx, op *session.Revocation) resp.Value {
-	if _, err := searchablePolicy(&tx.Reader, op.Policy, sessionRevokeName, acl.Write); err != nil {
+	p, err := searchablePolicy(&tx.Reader, op.Policy, sessionRevokeName, acl.Write)
+	if err != nil {
 		return resp.Err(err)
 	}
 	ended, remaining := tx.RevokeSessions(op)
-	return resp.Array(resp.Int(int64(ended)), resp.Int(int64(remaining)))
+	return resp.Map(
+		resp.BulkString("ended"), resp.Int(int64(ended)), resp.BulkString("remaining"), resp.Int(int64(remaining)),
+		resp.BulkString("unreadable"), resp.Int(tx.PolicyStats(p).Unreadable),
+	)
 }
 
 // dryRunHandler returns the handler for SESSION DRYRUN, which uses a frozen view except in a

@@ -37,6 +37,11 @@ func (m *memory) want(tb testing.TB, want, line string, more ...string) {
 	}
 }
 
+// revoked returns the reply to SESSION REVOKE if all keys are readable.
+func revoked(ended, remaining int) string {
+	return fmt.Sprintf("*6\r\n$5\r\nended\r\n:%d\r\n$9\r\nremaining\r\n:%d\r\n$10\r\nunreadable\r\n:0\r\n", ended, remaining)
+}
+
 func (m *memory) finishIndexing() {
 	for m.store.SessionMaintenanceDue(m.now) {
 		m.store.Update(m.now, 0, (*store.Tx).MaintainSessions)
@@ -80,7 +85,7 @@ func TestSessionCommandsAreBounded(t *testing.T) {
 	m.want(t, "+OK", policy+" MAXAGE 60 MAXPEROWNER 1") // the scan for MAXAGE does not block commands
 	m.want(t, "*1000\r\n", "SESSION LIST web 42")
 	m.want(t, "+OK", "SET s:new", value)
-	m.want(t, "*2\r\n:1000\r\n:501\r\n", "SESSION REVOKE web 42")
+	m.want(t, revoked(1000, 501), "SESSION REVOKE web 42")
 	m.want(t, ":1\r\n", "EXISTS s:new")
 	for i := range 15 {
 		m.want(t, "+OK", fmt.Sprintf("SESSION POLICY SET p%d PREFIX %[1]d: IDLENGTH 1 TOMBSTONE 1", i))
@@ -99,8 +104,65 @@ func TestHugeSessionsCannotEscapeRevocation(t *testing.T) {
 	if _, work, _ := m.measure([]string{"EXPIRE", "sess:long", "100"}, 1); work > 10*store.KeyWork {
 		t.Errorf("EXPIRE was charged %d, so it has read the value", work)
 	}
-	m.want(t, "*2\r\n:2\r\n:0\r\n", "SESSION REVOKE web 42")
+	m.want(t, revoked(2, 0), "SESSION REVOKE web 42")
 	m.want(t, ":0\r\n", "DBSIZE")
+}
+
+func TestLongOwnerCanBeRevoked(t *testing.T) {
+	m, owner := newPolicyMemory(t), strings.Repeat("x", 100_000)
+	m.want(t, "+OK", "SESSION POLICY SET web PREFIX s: OWNER @json TOMBSTONE 60")
+	m.want(t, "+OK", "MSET", "s:a", `"`+owner+`a"`, "s:b", `"`+owner+`b"`)
+	m.want(t, revoked(1, 0), "SESSION REVOKE web", owner+"a")
+	m.want(t, "*1\r\n$3\r\ns:b", "KEYS *")
+}
+
+// SWAPDB fails as a whole if it cannot apply the tombstones within the work limit.
+func TestSwapNeverExposesRevokedSessions(t *testing.T) {
+	const keys = 5000
+	m := newPolicyMemory(t)
+	m.want(t, "+OK", "MSET", numbered(keys, "s:%d", "%d")...)
+	m.want(t, "+OK", "SWAPDB 0 1")
+	m.want(t, "+OK", "SESSION POLICY SET web PREFIX s: OWNER @json TOMBSTONE 60")
+	m.want(t, "+OK", "SET s:42 42")
+	m.want(t, revoked(1, 0), "SESSION REVOKE web 42")
+	setWorkLimit := func(ms int64) {
+		m.store.Update(m.now, 0, func(tx *store.Tx) { tx.ChangeSystem(func(s *store.System) { s.Settings.WorkLimitMilli = ms }) })
+	}
+	setWorkLimit(10)
+	m.want(t, "-"+string(resp.ErrSessionSwap), "SWAPDB 0 1")
+	m.want(t, ":0\r\n", "DBSIZE")
+	setWorkLimit(1000)
+	m.want(t, "+OK", "SWAPDB 0 1")
+	m.want(t, fmt.Sprintf(":%d\r\n", keys-1), "DBSIZE")
+}
+
+// P7: tombstones use at most a tenth of the memory, and logouts cannot displace revocations.
+func TestTombstonesStayWithinTheirShare(t *testing.T) {
+	const limit, logouts = 100_000, 1000
+	m := newPolicyMemory(t)
+	setMaxMemory := func(bytes int64) {
+		m.store.Update(m.now, 0, func(tx *store.Tx) { tx.ChangeSystem(func(s *store.System) { s.Settings.MaxMemory = bytes }) })
+	}
+	setMaxMemory(limit)
+	m.want(t, "+OK", "SESSION POLICY SET web PREFIX s: OWNER @json TOMBSTONE 60")
+	m.want(t, "+OK", "SET s:revoked 42")
+	m.want(t, revoked(1, 0), "SESSION REVOKE web 42")
+	m.want(t, revoked(0, 0), "SESSION REVOKE web 43 BLOCK 10")
+	for i := range logouts {
+		m.now++
+		m.want(t, "+OK", fmt.Sprintf("SET s:%d 7", i))
+		m.want(t, ":1", fmt.Sprintf("DEL s:%d", i))
+	}
+	if s := m.store.Stats(0).Sessions[0]; m.store.Used() > limit/10 || m.store.Used() < limit/11 || s.Tombstones+s.Dropped != logouts+2 {
+		t.Errorf("%d bytes are used: %+v", m.store.Used(), s)
+	}
+	m.want(t, "+OK", "MSET s:revoked 42 s:blocked 43 s:0 7 s:999 7")
+	m.want(t, "*1\r\n$3\r\ns:0\r\n", "KEYS *")
+	m.want(t, "+OK", "FLUSHALL")
+	setMaxMemory(limit / 2)
+	if m.finishIndexing(); m.store.Used() > limit/20 {
+		t.Errorf("%d bytes are used after maxmemory was halved", m.store.Used())
+	}
 }
 
 // Sessions and tombstones stay within their memory budgets, and count as used memory.
@@ -122,7 +184,7 @@ func TestMemoryOfSessions(t *testing.T) {
 	m.want(t, "+OK", passportPolicy)
 	m.finishIndexing()
 	for user := range sessions/3 + 1 {
-		m.want(t, "*2", fmt.Sprint("SESSION REVOKE web ", user))
+		m.want(t, "*6", fmt.Sprint("SESSION REVOKE web ", user))
 	}
 	check("tombstone", 64)
 }

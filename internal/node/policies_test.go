@@ -51,7 +51,7 @@ func TestClusterOverridesConfiguredPolicies(t *testing.T) {
 
 	initial, added := line("changed", "a:")+line("deleted", "b:"), line("new DB 3", `"d \xff"`)
 	start(initial)
-	expect(do("SESSION REVOKE changed 1"), "[:1 :0]")
+	expect(do("SESSION REVOKE changed 1"), `[$"ended" :1 $"remaining" :0 $"unreadable" :0]`)
 	do("SESSION POLICY SET " + policyArgs("changed", "a:") + " MAXAGE 9")
 	do("SESSION POLICY DEL deleted")
 	do("SESSION POLICY SET " + policyArgs("unsaved", "c:"))

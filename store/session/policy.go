@@ -24,10 +24,13 @@ const (
 	// MaxBatch is the number of sessions that one command lists or ends for an owner. It is also
 	// the highest value of MAXPEROWNER.
 	MaxBatch = 1000
+	// MaxOwnerPaths is the number of times that OWNER may be given.
+	MaxOwnerPaths = 4
+	// MaxSeconds is the highest value of TOMBSTONE, MAXAGE and BLOCK.
+	MaxSeconds = 10 * 365 * 24 * 60 * 60
 
 	maxName    = 64
 	maxKeyPart = 1024 // length of a prefix, or value of IDLENGTH
-	maxSeconds = 10 * 365 * 24 * 60 * 60
 	maxDB      = 1 << 20
 )
 
@@ -35,8 +38,8 @@ const (
 type Scope struct {
 	DB       int
 	Prefix   string
-	IDLength int64           // length of a key name without the prefix; 0 for any length
-	Owner    *ownerpath.Path // nil if every matching key is a session
+	IDLength int64             // length of a key name without the prefix; 0 for any length
+	Owners   []*ownerpath.Path // in order of precedence; empty if every matching key is a session
 }
 
 // Matches reports whether a key in the scope's database belongs to the scope.
@@ -44,17 +47,21 @@ func (s *Scope) Matches(key string) bool {
 	return strings.HasPrefix(key, s.Prefix) && (s.IDLength == 0 || int64(len(key)-len(s.Prefix)) == s.IDLength)
 }
 
-// Path returns the value of the OWNER option, or "" if there is none.
-func (s *Scope) Path() string {
-	if s.Owner == nil {
-		return ""
+// HasOwner reports whether the scope has an OWNER option.
+func (s *Scope) HasOwner() bool { return len(s.Owners) > 0 }
+
+// Paths returns the values of the OWNER options.
+func (s *Scope) Paths() (paths []string) {
+	for _, path := range s.Owners {
+		paths = append(paths, path.String())
 	}
-	return s.Owner.String()
+	return paths
 }
 
 // SameScope reports whether two scopes select the same keys and owners.
 func (s *Scope) SameScope(o *Scope) bool {
-	return s.DB == o.DB && s.Prefix == o.Prefix && s.IDLength == o.IDLength && s.Path() == o.Path()
+	return s.DB == o.DB && s.Prefix == o.Prefix && s.IDLength == o.IDLength &&
+		slices.EqualFunc(s.Owners, o.Owners, func(a, b *ownerpath.Path) bool { return a.String() == b.String() })
 }
 
 func (s *Scope) overlaps(o *Scope) bool {
@@ -93,7 +100,7 @@ const (
 var optionNames = []string{optPrefix, optIDLength, optOwner, optTombstone, optMaxAge, optMaxPerOwner}
 
 // MaxOptions is the largest valid number of option names and values.
-const MaxOptions = 12
+const MaxOptions = 2 * (5 + MaxOwnerPaths)
 
 // ParsePolicy parses a policy's name and its options as they appear in SESSION POLICY SET. The
 // result is for database 0. Errors are meant for operators.
@@ -119,7 +126,9 @@ func (p *Policy) parse(options []string, required ...string) error {
 		switch {
 		case i < 0:
 			return errors.New("unknown option; expected one of " + strings.Join(optionNames, ", "))
-		case len(pair) < 2 || slices.Contains(seen, optionNames[i]):
+		case optionNames[i] == optOwner && len(p.Owners) == MaxOwnerPaths:
+			return fmt.Errorf("OWNER can be given at most %d times", MaxOwnerPaths)
+		case len(pair) < 2 || optionNames[i] != optOwner && slices.Contains(seen, optionNames[i]):
 			return errors.New(optionNames[i] + " takes exactly one value")
 		}
 		if err := p.set(optionNames[i], pair[1]); err != nil {
@@ -133,9 +142,9 @@ func (p *Policy) parse(options []string, required ...string) error {
 		}
 	}
 	switch {
-	case p.Owner == nil && p.IDLength == 0:
+	case !p.HasOwner() && p.IDLength == 0:
 		return errors.New("IDLENGTH is required without OWNER, to distinguish sessions from other keys such as locks")
-	case p.Owner == nil && p.MaxPerOwner != 0:
+	case !p.HasOwner() && p.MaxPerOwner != 0:
 		return errors.New("MAXPEROWNER requires OWNER")
 	}
 	return nil
@@ -150,11 +159,13 @@ func (p *Policy) set(option, value string) (err error) {
 	case optIDLength:
 		p.IDLength, err = parseUpTo(maxKeyPart, value)
 	case optOwner:
-		p.Owner, err = ownerpath.Parse(value)
+		var path *ownerpath.Path
+		path, err = ownerpath.Parse(value)
+		p.Owners = append(p.Owners, path)
 	case optTombstone:
-		p.Tombstone, err = parseUpTo(maxSeconds, value)
+		p.Tombstone, err = parseUpTo(MaxSeconds, value)
 	case optMaxAge:
-		p.MaxAge, err = parseUpTo(maxSeconds, value)
+		p.MaxAge, err = parseUpTo(MaxSeconds, value)
 	case optMaxPerOwner:
 		p.MaxPerOwner, err = parseUpTo(MaxBatch, value)
 	}
@@ -178,8 +189,8 @@ func (p *Policy) Options() []string {
 		}
 	}
 	number(optIDLength, p.IDLength)
-	if p.Owner != nil {
-		options = append(options, optOwner, p.Path())
+	for _, path := range p.Paths() {
+		options = append(options, optOwner, path)
 	}
 	number(optTombstone, p.Tombstone)
 	number(optMaxAge, p.MaxAge)

@@ -2,30 +2,34 @@ package session
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/hex"
+	"strconv"
 )
 
-// ID is the public identifier of a session: the first bytes of the SHA-256 hash of its key name.
+// ID is the public identifier of a session: the first 64 bits of the SHA-256 hash of its key name.
 // Unlike the name, it cannot be used to hijack the session.
-type ID [8]byte
+type ID uint64
 
 // IDOf returns the ID for a key name.
 func IDOf(key []byte) ID {
 	sum := sha256.Sum256(key)
-	return ID(sum[:])
+	return ID(binary.BigEndian.Uint64(sum[:]))
 }
 
 // ParseID parses the output of ID.String.
 func ParseID(text []byte) (id ID, ok bool) {
-	if len(text) != hex.EncodedLen(len(id)) {
-		return id, false
+	if len(text) != hex.EncodedLen(wordSize) {
+		return 0, false
 	}
-	_, err := hex.Decode(id[:], text)
-	return id, err == nil
+	n, err := strconv.ParseUint(string(text), 16, 64)
+	return ID(n), err == nil
 }
 
 // String returns the ID as 16 hex digits.
-func (id ID) String() string { return hex.EncodeToString(id[:]) }
+func (id ID) String() string {
+	return hex.EncodeToString(binary.BigEndian.AppendUint64(nil, uint64(id)))
+}
 
 // Key identifies a key by two independent hashes of its name.
 type Key struct {
@@ -33,8 +37,15 @@ type Key struct {
 	Hash uint64 // the keyed hash that locates the key in its keyspace
 }
 
-// Owner is a keyed hash of an owner's name. It is zero if the policy has no OWNER.
-type Owner [16]byte
+// Owner is the first 128 bits of the SHA-256 hash of an owner's name, so it is the same in every
+// cluster. It is zero if the policy has no OWNER.
+type Owner [2]uint64
+
+// OwnerOf returns the Owner for a name.
+func OwnerOf(name []byte) Owner {
+	sum := sha256.Sum256(name)
+	return Owner{binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[wordSize:])}
+}
 
 // Session is a key that has an owner.
 type Session struct {
@@ -71,6 +82,8 @@ type Revocation struct {
 	Owner  []byte
 	// If Only or Except is not nil, the selection consists of, or omits, the session with that ID.
 	Only, Except *ID
+	// If Block is not nil, sessions that the owner begins within that many seconds are discarded.
+	Block *int64
 }
 
 // Selects reports whether the revocation applies to the owner's session with the given ID.

@@ -6,34 +6,20 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/store/session"
 )
 
 // churn returns a table in which n sessions have ended, one per millisecond.
 func churn(n int) *session.Table {
 	table := &session.Table{Policy: &session.Policy{Tombstone: 3600}}
-	var log collection.Log
+	var log session.Log
 	for i := range n {
-		s := session.Session{Key: session.Key{Hash: uint64(i)}}
+		s := session.Session{Key: session.Key{ID: session.ID(i)}}
 		table.Begin(&log, &s)
 		table.End(&log, &s, session.Deleted, int64(i))
 		log.Reset()
 	}
 	return table
-}
-
-// P7: the number of tombstones is bounded.
-func TestOldestTombstoneIsDroppedAtTheLimit(t *testing.T) {
-	if testing.Short() {
-		t.Skip("creates a million tombstones")
-	}
-	table := churn(session.MaxTombstones + 1)
-	for hash, want := range map[uint64]bool{0: false, 1: true, session.MaxTombstones: true} {
-		if got, _ := table.Blocks(session.Key{Hash: hash}, nil, session.MaxTombstones); got != want {
-			t.Errorf("session %d is blocked: %v, want %v", hash, got, want)
-		}
-	}
 }
 
 func encode(table *session.Table) (encoded []byte) {

@@ -15,9 +15,10 @@ type Policy struct {
 	Keys       int64  `json:"keys"`
 	Sessions   int64  `json:"sessions"`
 	Owners     int64  `json:"owners"`
+	Unreadable int64  `json:"unreadable"`
 	Tombstones int64  `json:"tombstones"`
 	Blocked    int64  `json:"blocked"`
-	Unreadable int64  `json:"unreadable"`
+	Dropped    int64  `json:"dropped"`
 }
 
 // DescribePolicies converts the store's statistics.
@@ -26,7 +27,7 @@ func DescribePolicies(stats []session.Stats) (list []Policy) {
 		s := &stats[i]
 		list = append(list, Policy{
 			Name: s.Policy.Name, State: s.State.String(), Keys: s.Keys, Sessions: s.Sessions, Owners: s.Owners,
-			Tombstones: s.Tombstones, Blocked: s.Blocked, Unreadable: s.Unreadable,
+			Unreadable: s.Unreadable, Tombstones: s.Tombstones, Blocked: s.Blocked, Dropped: s.Dropped,
 		})
 	}
 	return list
@@ -38,10 +39,18 @@ func (p *Policy) indexing() bool { return p.State == session.Indexing.String() }
 // without OWNER, because every matching key is then a session.
 func (p *Policy) ownerless() bool { return !p.indexing() && p.Keys > 0 && p.Sessions == 0 }
 
+// unreadable reports whether more than 5% of the keys, and more than a few, are unreadable. Locks
+// are unreadable too, but only exist while a request runs.
+func (p *Policy) unreadable() bool {
+	return !p.indexing() && p.Unreadable >= 5 && p.Unreadable*20 > p.Keys
+}
+
 func (p *Policy) condition() Condition {
 	switch {
 	case p.indexing():
 		return Condition{Unknown, "Indexing"}
+	case p.unreadable():
+		return Condition{Warning, "Unreadable keys"}
 	case p.ownerless():
 		return Condition{Warning, "No owners"}
 	case p.Keys == 0:
@@ -55,7 +64,11 @@ func (p *Policy) condition() Condition {
 func (c *Cluster) warnings() []Verdict {
 	list := []Verdict{}
 	for i := range c.Policies {
-		if p := &c.Policies[i]; p.ownerless() {
+		switch p := &c.Policies[i]; {
+		case p.unreadable():
+			advice := fmt.Sprintf("Session policy %q cannot read the owner of %d of its %d keys. Any sessions among them cannot be revoked.", p.Name, p.Unreadable, p.Keys)
+			list = append(list, Verdict{Healthy, advice, "session-owners-not-found"})
+		case p.ownerless():
 			advice := fmt.Sprintf("Keys match session policy %q, but none has an owner. If users are logged in, check the policy's OWNER path.", p.Name)
 			list = append(list, Verdict{Healthy, advice, "session-owners-not-found"})
 		}
@@ -69,10 +82,10 @@ func (c *Cluster) writePolicies(b *strings.Builder) {
 		return
 	}
 	table := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "\nSESSION POLICY\tSTATE\tKEYS\tSESSIONS\tOWNERS\tTOMBSTONES\tBLOCKED\tUNREADABLE")
+	fmt.Fprintln(table, "\nSESSION POLICY\tSTATE\tKEYS\tSESSIONS\tOWNERS\tUNREADABLE\tTOMBSTONES\tBLOCKED\tDROPPED")
 	for _, p := range c.Policies {
-		fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\n",
-			printable(p.Name), printable(p.State), p.Keys, p.Sessions, p.Owners, p.Tombstones, p.Blocked, p.Unreadable)
+		fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n",
+			printable(p.Name), printable(p.State), p.Keys, p.Sessions, p.Owners, p.Unreadable, p.Tombstones, p.Blocked, p.Dropped)
 	}
 	_ = table.Flush() // a strings.Builder cannot fail
 }

@@ -7,15 +7,16 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/status"
 )
 
-func TestOwnerlessPolicyWarnsWithoutDegrading(t *testing.T) {
+func TestUnknownOwnersWarnWithoutDegrading(t *testing.T) {
 	for label, p := range map[string]status.Policy{
 		"No owners":        {State: "ready", Keys: 2},
 		"Indexing":         {State: "indexing", Keys: 2},
 		"No matching keys": {State: "ready"},
-		"Active":           {State: "capping", Keys: 2, Sessions: 1},
+		"Active":           {State: "capping", Keys: 1000, Sessions: 900, Unreadable: 50},
+		"Unreadable keys":  {State: "ready", Keys: 1000, Sessions: 900, Unreadable: 51},
 	} {
 		c := cluster(3, func(c *status.Cluster) { c.Policies = []status.Policy{p} })
-		o, warns := c.Overview(), label == "No owners"
+		o, warns := c.Overview(), label == "No owners" || label == "Unreadable keys"
 		if o.Policies[p.Name].Label != label || o.Overall.State != status.OK || (len(o.Warnings) > 0) != warns {
 			t.Errorf("%s: got %+v", label, o)
 		}

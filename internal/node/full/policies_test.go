@@ -47,10 +47,10 @@ func TestNodesAddAndReportTheirPolicies(t *testing.T) {
 				checkMetrics(page, map[string]float64{
 					"holdfast_session_keys": 4, "holdfast_session_active": 2, "holdfast_session_owners": 1,
 					"holdfast_session_tombstones": 3, "holdfast_session_indexing": 0,
-					"holdfast_session_writes_blocked_total": 1, "holdfast_session_unreadable_values_total": 2,
+					"holdfast_session_writes_blocked_total": 1, "holdfast_session_unreadable_keys": 2,
 				}, "web"),
 				checkMetrics(page, map[string]float64{"holdfast_session_ended_total": 3}, "revoked", "web"),
-				checkContains(strings.Join(strings.Fields(s.Text()), " "), "web ready 4 2 1 3 1 2", `"wrong", but none has an owner`),
+				checkContains(strings.Join(strings.Fields(s.Text()), " "), "web ready 4 2 1 2 3 1 0", `"wrong", but none has an owner`),
 				testkit.Check(len(s.Overview().Warnings) == 1 && s.Verdict.Level == status.Healthy && ready == http.StatusOK,
 					"/readyz returned %d; status: %s", ready, s.Text()),
 			)

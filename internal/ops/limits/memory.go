@@ -185,7 +185,7 @@ func (m *Memory) setBudget(limit, full, data, overhead int64) {
 	} else {
 		maxData = min(maxData, m.peerData+reserve)
 	}
-	m.state.SetMemoryBudget(store.MemoryBudget{Capacity: max(limit-overhead, 1), MaxData: max(maxData, 0)})
+	m.state.SetMemoryBudget(store.MemoryBudget{Limit: limit, Capacity: max(limit-overhead, 1), MaxData: max(maxData, 0)})
 }
 
 // inUse returns the total memory that the process needs, the part of it that is in slabs, and the

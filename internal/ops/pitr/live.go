@@ -255,7 +255,7 @@ func (l *liveRestore) report() (report string) {
 	}
 	if n := l.repair.Blocked(); n > 0 {
 		report += fmt.Sprintf("Session policies discarded %s because of tombstones.\n"+
-			"To restore them, rerun the command after TOMBSTONE seconds.\n", countKeys(n))
+			"To restore them, set the policy with TOMBSTONE 0, rerun the command, and then restore TOMBSTONE.\n", countKeys(n))
 	}
 	if l.gap != nil {
 		report += fmt.Sprintf("Skipped %s that the cluster already has.\n"+

@@ -20,7 +20,6 @@ const (
 	scored              // sorted set members, ordered by score
 	named               // sorted set members, ordered by name hash
 	records             // the parts of a stream, ordered by key; see stream_records.go
-	ordered             // the elements of an Index, in bytewise order
 )
 
 // scoreSize is the size of the score that precedes the name in a sorted set element.
@@ -32,7 +31,7 @@ func (t *tree) sortKey(elem []byte) uint64 {
 		return t.hash(t.kind.name(elem))
 	case scored:
 		return binary.BigEndian.Uint64(elem)
-	case records, ordered:
+	case records:
 		return keyPrefix(t.kind.name(elem))
 	case items:
 	}
@@ -52,7 +51,7 @@ func (k kind) name(elem []byte) []byte {
 		return name
 	case scored, named:
 		return elem[scoreSize:]
-	case members, items, ordered:
+	case members, items:
 	}
 	return elem
 }

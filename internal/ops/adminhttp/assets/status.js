@@ -146,9 +146,10 @@ function policyCard(policy) {
       ['Matching keys', integer(policy.keys)],
       ['Sessions', integer(policy.sessions)],
       ['Owners', integer(policy.owners)],
+      ['Unreadable keys', integer(policy.unreadable)],
       ['Tombstones', integer(policy.tombstones)],
       ['Writes blocked', integer(policy.blocked)],
-      ['Unreadable values', integer(policy.unreadable)]));
+      ['Tombstones dropped early', integer(policy.dropped)]));
 }
 
 function render() {

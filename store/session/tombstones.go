@@ -1,0 +1,140 @@
+package session
+
+import "math/bits"
+
+// RevocationSeconds is the minimum lifetime of a revoked session's tombstone.
+const RevocationSeconds = 24 * 60 * 60
+
+// A class determines how long a tombstone lasts. When memory is short, lower classes are dropped
+// first.
+type class uint64
+
+const (
+	ordinary   class = iota // a session has ended
+	revocation              // a session was revoked
+	block                   // an owner is blocked
+	numClasses
+)
+
+// A tombstone is stored as an ID and a mark. The ID is that of the key, or for a block the second
+// half of the owner. The mark holds, from the top, the first bits of the owner, the class, and a
+// time in ms: when the session ended, or when the block ends. A few bits of the owner suffice,
+// because they only distinguish the users of one browser.
+type tombstone narrow
+
+const (
+	ownerBits = 18
+	classBits = 2
+	timeBits  = 44 // until the year 2527
+	maxTime   = 1<<timeBits - 1
+)
+
+func newTombstone(id uint64, owner Owner, c class, time int64) tombstone {
+	return tombstone{id, owner[0]>>(64-ownerBits)<<(64-ownerBits) | uint64(c)<<timeBits | uint64(min(time, maxTime))}
+}
+
+func (ts tombstone) class() class { return class(ts[1] >> timeBits & (1<<classBits - 1)) }
+
+func (ts tombstone) sameOwner(o tombstone) bool { return (ts[1]^o[1])>>(64-ownerBits) == 0 }
+
+// byAge returns the form that sorts by class and time.
+func (ts tombstone) byAge() narrow { return narrow{bits.RotateLeft64(ts[1], ownerBits), ts[0]} }
+
+func fromAge(rec narrow) tombstone { return tombstone{rec[1], bits.RotateLeft64(rec[0], -ownerBits)} }
+
+// expireTime uses the policy's current setting, so that TOMBSTONE 0 ends a lockout at once.
+func (t *Table) expireTime(ts tombstone) int64 {
+	seconds := t.Policy.Tombstone
+	switch {
+	case ts.class() == block:
+		seconds = 0
+	case ts.class() == revocation && seconds != 0:
+		seconds = max(seconds, RevocationSeconds)
+	}
+	return int64(ts[1]&maxTime) + seconds*1000
+}
+
+// find returns the tombstone with the given ID and owner.
+func (t *Table) find(id uint64, owner Owner) (ts tombstone, ok bool) {
+	from := newTombstone(id, owner, 0, 0)
+	rec, ok := t.tombstones.seek(narrow(from))
+	return tombstone(rec), ok && rec[0] == id && from.sameOwner(tombstone(rec))
+}
+
+// put adds a tombstone. It replaces the one with the same ID and owner, unless that would shorten a
+// revocation.
+func (t *Table) put(log *Log, id uint64, owner Owner, c class, time int64) {
+	ts := newTombstone(id, owner, c, time)
+	if old, ok := t.find(id, owner); ok {
+		if old.class() == revocation && t.expireTime(old) > t.expireTime(ts) {
+			return
+		}
+		t.drop(log, old)
+	}
+	t.tombstones.add(&log.narrow, narrow(ts))
+	t.byAge.add(&log.narrow, ts.byAge())
+}
+
+func (t *Table) drop(log *Log, ts tombstone) {
+	t.tombstones.delete(&log.narrow, narrow(ts))
+	t.byAge.delete(&log.narrow, ts.byAge())
+}
+
+// HasTombstone reports whether a tombstone for the key and the owner is in effect at the given time
+// (ms).
+func (t *Table) HasTombstone(id ID, owner Owner, now int64) bool {
+	ts, ok := t.find(uint64(id), owner)
+	return ok && now < t.expireTime(ts)
+}
+
+// HasAnyTombstone is like HasTombstone for any owner. examined is the number of tombstones read.
+func (t *Table) HasAnyTombstone(id ID, now int64) (found bool, examined int) {
+	t.tombstones.ascend(narrow{uint64(id)}, func(rec narrow) bool {
+		if rec[0] != uint64(id) {
+			return false
+		}
+		found, examined = now < t.expireTime(tombstone(rec)), examined+1
+		return !found
+	})
+	return found, examined
+}
+
+// Block blocks an owner until the given time (ms), replacing any earlier block.
+func (t *Table) Block(log *Log, owner Owner, until int64) { t.put(log, owner[1], owner, block, until) }
+
+// IsBlocked reports whether an owner is blocked at the given time (ms).
+func (t *Table) IsBlocked(owner Owner, now int64) bool {
+	last, ok := t.byAge.last() // saves a search if there are no blocks
+	return ok && fromAge(last).class() == block && t.HasTombstone(ID(owner[1]), owner, now)
+}
+
+// expired returns a tombstone that has expired by the given time (ms).
+func (t *Table) expired(now int64) (tombstone, bool) {
+	for c := range numClasses {
+		if rec, ok := t.byAge.seek(newTombstone(0, Owner{}, c, 0).byAge()); ok && t.expireTime(fromAge(rec)) <= now {
+			return fromAge(rec), true
+		}
+	}
+	return tombstone{}, false
+}
+
+// HasExpiredTombstone reports whether a tombstone has expired by the given time (ms).
+func (t *Table) HasExpiredTombstone(now int64) bool {
+	_, ok := t.expired(now)
+	return ok
+}
+
+// DropTombstone removes one tombstone, which must exist. If none has expired by the given time
+// (ms), it removes the oldest of the lowest class and counts it as dropped.
+func (t *Table) DropTombstone(log *Log, now int64) {
+	ts, ok := t.expired(now)
+	if !ok {
+		rec, _ := t.byAge.seek(narrow{})
+		ts = fromAge(rec)
+		t.Dropped++
+	}
+	t.drop(log, ts)
+}
+
+// TombstoneBytes returns the part of Size that tombstones and blocks use.
+func (t *Table) TombstoneBytes() int64 { return 2 * narrowBytes * int64(t.tombstones.len()) }
