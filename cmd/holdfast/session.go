@@ -19,7 +19,7 @@ func (p program) sessionCommand() *cobra.Command {
 
 func (p program) sessionDiscoverCommand() *cobra.Command {
 	var s server
-	var o discover.Options
+	o := discover.Options{Progress: func(keys int) { fmt.Fprintf(p.stderr, "Searched %d keys...\n", keys) }}
 	cmd := &cobra.Command{
 		Use:   "discover --owner USER",
 		Short: "Propose session policies from a test user's sessions",

@@ -1,6 +1,9 @@
 package main
 
 import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
 	"crypto/rand"
 	"fmt"
 	"os"
@@ -124,13 +127,21 @@ func TestDiscoverRecordedSessions(t *testing.T) {
 		{"flask-pickle", "session:", 36, "OWNER @pickle/_user_id TOMBSTONE 0"},
 		{"flask-msgpack", "session:", 43, "OWNER @msgpack/_user_id TOMBSTONE 0"},
 		{"warden", "rack:session:", 64, "OWNER @marshal/warden.user.user.key/0/0 TOMBSTONE 86400"},
+		{"gitea", "", 16, "IDLENGTH 16 OWNER @gob/uid TOMBSTONE 86400"},
+		{"scs", "scs:session:", 43, "OWNER @gob/Values/userID TOMBSTONE 86400"},
 	} {
 		k.do("SELECT", strconv.Itoa(db))
 		k.do("SET", c.prefix+k.secret(c.idLength), recordedSession(t, c.name))
-		output := k.expect("PREFIX " + c.prefix + " " + c.want)
-		wantText(t, output, fmt.Sprintf("SELECT %d\n", db), "keys 1, owned 1, anonymous 0, unreadable 0", "TOMBSTONE 0")
+		output, policies := k.discover(exitOK)
+		if want := "PREFIX " + cmp.Or(c.prefix, `""`) + " " + c.want; policies[0] != want {
+			t.Errorf("%s: want %s first, got:\n%s", c.name, want, output)
+		}
+		wantText(t, output, fmt.Sprintf("SELECT %d\n", db), "keys 1, owned 1, anonymous 0, unreadable 0", "otherwise, use TOMBSTONE 0")
 		k.do("FLUSHDB")
 	}
+	const field = "sessionAttr:SPRING_SECURITY_CONTEXT"
+	k.do("HSET", "spring:session:sessions:"+k.secret(36), field, recordedSession(t, "spring"))
+	k.expect("PREFIX spring:session:sessions: OWNER " + field + "/@java/authentication/principal/username TOMBSTONE 86400")
 }
 
 // The session is found among many other keys, of any type and size, and nothing is changed.
@@ -172,11 +183,13 @@ func TestDiscoverRanksPaths(t *testing.T) {
 // P7: member names cannot reveal a token or inject anything into a terminal, a shell or redis-cli.
 func TestDiscoverDistrustsMemberNames(t *testing.T) {
 	k := newKeyspace(t)
-	const hostile = `"\u001b[2J":%[1]d,"a\nFLUSHALL":%[1]d,"a;reboot":%[1]d,"a\" MAXAGE \"1":%[1]d,"a MAXAGE 1":%[1]d`
-	k.add("sess:", fmt.Sprintf("{"+hostile+"}", 7))
-	k.do("SET", "sess:quietriver", fmt.Sprintf("{"+hostile+`,"quietriver":42,%[2]q:{"user":42}}`, 42, k.secret(32)))
-	k.secrets = append(k.secrets, "quietriver", "FLUSHALL", "reboot")
-	wantText(t, k.expect(`PREFIX sess: OWNER "@json/a MAXAGE 1" TOMBSTONE 86400`), "unsafe to print: 6.")
+	const hostile = `"\u001b[2J":42,"a\nFLUSHALL":42,"a;reboot":42,"a\" MAXAGE \"1":42,"a MAXAGE 1":42`
+	k.do("SET", "sess:quietriver", "{"+hostile+`,"quietriver":42,"bob@example.com":42}`)
+	token := k.secret(32)
+	k.do("HSET", "online:user", token, "42")
+	k.do("HSET", "online:visits", token, "7")
+	k.secrets = append(k.secrets, "quietriver", "FLUSHALL", "reboot", "bob")
+	wantText(t, k.expect(`PREFIX sess: OWNER "@json/a MAXAGE 1" TOMBSTONE 86400`), "unsafe to print: 7.")
 }
 
 func TestDiscoverAddsIDLengthOnlyIfSafe(t *testing.T) {
@@ -201,5 +214,32 @@ func TestDiscoverExplainsFailure(t *testing.T) {
 	k.add("authelia-session", k.secret(60), k.secret(60))
 	if _, policies = k.discover(exitFailed); !slices.Equal(policies, []string{"PREFIX authelia-session IDLENGTH 32 TOMBSTONE 86400"}) {
 		t.Errorf("got %q for encrypted sessions", policies)
+	}
+}
+
+// Sessions in different encodings or layouts get one policy.
+func TestDiscoverMergesPaths(t *testing.T) {
+	k := newKeyspace(t)
+	var compressed bytes.Buffer
+	w := gzip.NewWriter(&compressed)
+	_, _ = w.Write([]byte(`{"uid":7}`))
+	_ = w.Close()
+	k.add("sess:", `{"uid":42}`, `{"account":{"id":42}}`, compressed.String())
+	k.add("sess:order-", `{"user":42}`)
+	k.expect("PREFIX sess: OWNER @json/uid OWNER @gzip/@json/uid OWNER @json/account/id TOMBSTONE 86400",
+		"PREFIX sess: OWNER @json/user TOMBSTONE 86400")
+}
+
+// Rails compresses large sessions. The policy covers both sizes, whichever exist so far.
+func TestDiscoverCoversBothRailsSizes(t *testing.T) {
+	k := newKeyspace(t)
+	for _, sizes := range []string{"small", "large", "small large"} {
+		k.do("FLUSHDB")
+		for size := range strings.FieldsSeq(sizes) {
+			k.add("_session_id:2::", recordedSession(t, "rails-"+size))
+		}
+		output := k.expect("PREFIX _session_id: OWNER @marshal/value/warden.user.user.key/0/0 " +
+			"OWNER @marshal/value/@zlib/@marshal/warden.user.user.key/0/0 TOMBSTONE 86400")
+		wantText(t, output, "anonymous 0, unreadable 0")
 	}
 }

@@ -112,11 +112,11 @@ func (s *locator) visit(p place) {
 	switch r := s.read(p.layer, p.data); r.Kind {
 	case Owned:
 		s.Decoded = s.Decoded || !p.isFormat
-		// A number is its own JSON encoding, any number of times.
-		if !bytes.Equal(r.Owner, p.data) || p.depth == 1 {
-			s.text(new(p), bytes.Clone(r.Owner))
-		}
+		s.text(new(p), bytes.Clone(r.Owner))
 	case Unreadable: // possibly a container
+		if p.layer.format.compressed() {
+			return
+		}
 		s.offered = nil
 		s.read(p.layer.with(step{offered: &s.offered}), p.data)
 		if p.members = s.offered; len(p.members) > 0 {
@@ -130,7 +130,9 @@ func (s *locator) visit(p place) {
 // text visits the string or integer at p.
 func (s *locator) text(p *place, text []byte) {
 	if string(text) != s.owner {
-		s.open(p, text)
+		if !isInteger(text) { // a number is its own JSON encoding, any number of times
+			s.open(p, text)
+		}
 		return
 	}
 	for _, bare := range []bool{true, false} {

@@ -68,6 +68,17 @@ func TestLocateIsBoundedOnCycles(t *testing.T) {
 	}
 }
 
+func BenchmarkLocate(b *testing.B) {
+	for _, l := range libraries {
+		value := librarySession(b, l.name)
+		b.Run(l.name, func(b *testing.B) {
+			for b.Loop() {
+				ownerpath.Locate(nil, value, "43", typicalLimit)
+			}
+		})
+	}
+}
+
 func FuzzLocate(f *testing.F) {
 	for _, l := range libraries {
 		f.Add(librarySession(f, l.name))

@@ -11,14 +11,12 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/store/ownerpath"
+	"github.com/holdfast/holdfast/store/session"
 )
 
-const (
-	maxOwnerPaths = 4
-	// minSameLength is the number of sessions that must agree on the length of their IDs before it
-	// is assumed for all future sessions of an unknown library.
-	minSameLength = 100
-)
+// minSameLength is the number of sessions that must agree on the length of their IDs before it is
+// assumed for all future sessions of an unknown library.
+const minSameLength = 100
 
 var ownerSeed = maphash.MakeSeed()
 
@@ -37,11 +35,19 @@ type lead struct {
 	input     bool // its names suggest a visitor's input
 	score     int  // how likely the names make it
 
-	// These fields describe the sample, which is the same for all leads of a group.
+	evidence
+}
+
+// evidence is what a path finds in the sample, which is the same for all leads of a group.
+type evidence struct {
 	sampled, owned int
-	ownedKeys      big.Int         // bit i is set if key i has an owner
+	ownedKeys      *big.Int        // bit i is set if key i has an owner
 	owners         map[uint64]bool // hashes
 	idLengths      map[int]bool    // of the keys with an owner
+}
+
+func newEvidence() evidence {
+	return evidence{ownedKeys: new(big.Int), owners: map[uint64]bool{}, idLengths: map[int]bool{}}
 }
 
 // observe adds e to the sample.
@@ -50,7 +56,7 @@ func (l *lead) observe(e entry) {
 	for _, path := range l.paths {
 		if r := e.read(path); r.Kind == ownerpath.Owned {
 			l.owned++
-			l.ownedKeys.SetBit(&l.ownedKeys, l.sampled, 1)
+			l.ownedKeys.SetBit(l.ownedKeys, l.sampled, 1)
 			l.owners[maphash.Bytes(ownerSeed, r.Owner)] = true
 			l.idLengths[len(e.key)-len(l.prefix)] = true
 			return
@@ -70,10 +76,10 @@ func compareLeads(a, b *lead) int {
 
 // A candidate is a proposed policy.
 type candidate struct {
-	keyShape
-	library *library
-	leads   []*lead // best first; empty for a policy without OWNER
-	counts  counts
+	lead          // the best one, with the paths and evidence of the others; no paths means no OWNER
+	merged   bool // there are others
+	idLength int
+	counts   counts
 }
 
 // candidates returns the policies to propose, best first.
@@ -85,20 +91,19 @@ func (d *discovery) candidates() (list []*candidate) {
 		case !l.printable():
 			d.report.hidden++
 		case i >= 0:
-			list[i].leads = append(list[i].leads, l)
+			list[i].merge(l)
 		default:
-			list = append(list, &candidate{keyShape: keyShape{keyGroup: l.keyGroup}, library: l.library, leads: []*lead{l}})
+			list = append(list, &candidate{lead: *l})
 		}
 	}
-	list = slices.DeleteFunc(list, func(c *candidate) bool {
-		return !slices.ContainsFunc(c.leads, func(l *lead) bool { return l.witness != "" })
-	})
+	list = slices.DeleteFunc(list, func(c *candidate) bool { return c.witness == "" })
+	slices.SortFunc(list, func(a, b *candidate) int { return compareLeads(&a.lead, &b.lead) })
 	if d.report.matched == 0 && len(d.opaque) > 0 {
 		shape := slices.MaxFunc(slices.Collect(maps.Keys(d.opaque)), func(a, b keyShape) int {
 			// A lock's name is a session's name with a suffix.
 			return cmp.Or(cmp.Compare(d.opaque[a], d.opaque[b]), cmp.Compare(b.idLength, a.idLength), cmp.Compare(a.prefix, b.prefix), cmp.Compare(b.db, a.db))
 		})
-		list = append(list, &candidate{keyShape: shape, library: unknownLibrary})
+		list = append(list, &candidate{lead: *newLead(leadID{keyGroup: shape.keyGroup}), idLength: shape.idLength})
 	}
 	return list
 }
@@ -106,30 +111,25 @@ func (d *discovery) candidates() (list []*candidate) {
 // accepts reports whether l finds the owners of other sessions of the same application. Finding
 // them in other keys is not enough: so do a form field in a visitor's session and a cache entry.
 func (c *candidate) accepts(l *lead) bool {
-	first := c.leads[0]
-	if l.keyGroup != c.keyGroup || len(c.paths())+len(l.paths) > maxOwnerPaths {
+	if l.keyGroup != c.keyGroup || len(c.paths)+len(l.paths) > session.MaxOwnerPaths || new(big.Int).And(l.ownedKeys, c.ownedKeys).Sign() != 0 {
 		return false
 	}
-	for _, other := range c.leads {
-		if new(big.Int).And(&l.ownedKeys, &other.ownedKeys).Sign() != 0 {
-			return false
-		}
-	}
-	sameIDs := slices.ContainsFunc(slices.Collect(maps.Keys(l.idLengths)), func(n int) bool { return first.idLengths[n] })
-	sameMember := members(l.path) == members(first.path)
-	return sameIDs && (sameMember || l.namesUser && first.namesUser && l.library == first.library && !l.input && !first.input)
+	sameIDs := slices.ContainsFunc(slices.Collect(maps.Keys(l.idLengths)), func(n int) bool { return c.idLengths[n] })
+	sameRole := l.namesUser && c.namesUser && l.library == c.library && !l.input && !c.input
+	return sameIDs && (sameRole || members(l.path) == members(c.path))
+}
+
+func (c *candidate) merge(l *lead) {
+	c.merged, c.paths, c.witness = true, append(c.paths, l.paths...), cmp.Or(c.witness, l.witness)
+	c.owned += l.owned
+	c.ownedKeys.Or(c.ownedKeys, l.ownedKeys)
+	maps.Copy(c.owners, l.owners)
+	maps.Copy(c.idLengths, l.idLengths)
 }
 
 // members returns path without its formats.
 func members(path string) string {
 	return strings.Join(slices.DeleteFunc(strings.Split(path, "/"), func(step string) bool { return step[0] == '@' }), "/")
-}
-
-func (c *candidate) paths() (paths []*ownerpath.Path) {
-	for _, l := range c.leads {
-		paths = append(paths, l.paths...)
-	}
-	return paths
 }
 
 // scope returns the options that SESSION DRYRUN and SESSION POLICY SET have in common.
@@ -138,7 +138,7 @@ func (c *candidate) scope() []string {
 	if c.idLength > 0 {
 		options = append(options, "IDLENGTH", strconv.Itoa(c.idLength))
 	}
-	for _, path := range c.paths() {
+	for _, path := range c.paths {
 		options = append(options, "OWNER", path.String())
 	}
 	return options
@@ -147,12 +147,15 @@ func (c *candidate) scope() []string {
 // dryRun sets the counts, and adds IDLENGTH if that is safe and useful. A wrong length would hide
 // sessions without a trace, whereas omitting it only leaves other keys unreadable.
 func (c *candidate) dryRun(ctx context.Context, s server) (err error) {
-	length, sessions := c.commonIDLength()
+	length := 0
+	if lengths := slices.Collect(maps.Keys(c.idLengths)); len(lengths) == 1 {
+		length = lengths[0]
+	}
 	if length > 0 && length == c.library.idLength {
 		c.idLength = length
 	}
 	c.counts, err = s.dryRun(ctx, c.db, c.scope())
-	if err != nil || c.idLength > 0 || sessions < minSameLength || c.counts.unreadable == 0 {
+	if err != nil || c.idLength > 0 || length == 0 || c.owned < minSameLength || c.counts.unreadable == 0 {
 		return err
 	}
 	narrow := *c
@@ -162,19 +165,4 @@ func (c *candidate) dryRun(ctx context.Context, s server) (err error) {
 		*c = narrow
 	}
 	return err
-}
-
-// commonIDLength returns the length of the IDs of the sampled sessions and the number of those
-// sessions, or zeros if the lengths differ.
-func (c *candidate) commonIDLength() (length, sessions int) {
-	for _, l := range c.leads {
-		for n := range l.idLengths {
-			if length != 0 && n != length || n == 0 {
-				return 0, 0
-			}
-			length = n
-		}
-		sessions += l.owned
-	}
-	return length, sessions
 }

@@ -25,6 +25,8 @@ const (
 	maxCandidates = 10         // each costs the server a pass over the database
 )
 
+const progressKeys = 100_000
+
 // Conn is a connection to the master.
 type Conn interface {
 	// Pipeline sends the commands and returns one reply for each, which may be an error reply.
@@ -36,6 +38,8 @@ type Options struct {
 	Owner     string // must not be empty
 	Databases []int  // nil for all that have keys
 	Prefix    string // if not empty, the only prefix to search and to propose
+	// Progress, if not nil, is called with the number of keys searched so far, every few seconds.
+	Progress func(keys int)
 }
 
 // Run searches for the owner. It changes the connection's selected database.
@@ -108,7 +112,9 @@ func (d *discovery) search(db int, e entry) {
 		paths, left = append(paths, found.Paths...), left-found.Work
 		decoded, partial = decoded || found.Decoded, partial || found.Partial
 	}
-	d.report.searched++
+	if d.report.searched++; d.report.searched%progressKeys == 0 && d.Progress != nil {
+		d.Progress(d.report.searched)
+	}
 	if partial {
 		d.report.incomplete++
 	}

@@ -14,28 +14,30 @@ const (
 // A library is what docs/guides/session-policies.md says about the sessions with a certain path.
 type library struct {
 	name      string
-	path      *regexp.Regexp
-	tombstone int // 0 if the library keeps the session ID at login
-	idLength  int // 0 unless the library fixes the length and may share its prefix with other keys
+	pattern   *regexp.Regexp // matches the prefix, "|" and the path
+	tombstone int            // 0 if the library keeps the session ID at login
+	idLength  int            // 0 unless the library fixes the length and may share its prefix with other keys
 }
 
 var unknownLibrary = &library{tombstone: unboundedRequests}
 
 var libraries = []*library{
-	{"Express with Passport", regexp.MustCompile(`^@json/passport/user(/|$)`), boundedRequests, 0},
-	{"Laravel", regexp.MustCompile(`^@php/@(php|json)/login_\w+_[0-9a-f]{40}$`), unboundedRequests, 40},
-	{"Symfony", regexp.MustCompile(`^@phpsession/_sf2_attributes/_security_\w+/@php/`), unboundedRequests, 0},
-	{"Django", regexp.MustCompile(`^@\w+/_auth_user_id$`), unboundedRequests, 0},
-	{"Flask-Login", regexp.MustCompile(`^@(pickle|msgpack)/_user_id$`), 0, 0},
-	{"Rails with Devise", regexp.MustCompile(`^@marshal/value/warden\.user\.\w+\.key(/|$)`), unboundedRequests, 0},
-	{"Rack with Warden", regexp.MustCompile(`^@\w+/warden\.user\.\w+\.key(/|$)`), unboundedRequests, 0},
-	{"Gitea", regexp.MustCompile(`^@gob/uid$`), unboundedRequests, 16},
-	{"Spring Security", regexp.MustCompile(`^sessionAttr:SPRING_SECURITY_CONTEXT/@java/authentication/principal(/|$)`), unboundedRequests, 0},
+	{"Express with Passport", regexp.MustCompile(`\|@json/passport/user(/|$)`), boundedRequests, 0},
+	{"Laravel", regexp.MustCompile(`\|@php/@(php|json)/login_\w+_[0-9a-f]{40}$`), unboundedRequests, 40},
+	{"Symfony", regexp.MustCompile(`\|@phpsession/_sf2_attributes/_security_\w+/@php/`), unboundedRequests, 0},
+	{"Django", regexp.MustCompile(`\|@\w+/_auth_user_id$`), unboundedRequests, 0},
+	{"Flask-Login", regexp.MustCompile(`\|@(pickle|msgpack)/_user_id$`), 0, 0},
+	{"Rails with Devise", regexp.MustCompile(`\|@marshal/value/warden\.user\.\w+\.key(/|$)`), unboundedRequests, 0},
+	{"Rack with Warden", regexp.MustCompile(`\|@\w+/warden\.user\.\w+\.key(/|$)`), unboundedRequests, 0},
+	{"gorilla/sessions", regexp.MustCompile(`^session_\|@gob/(?i:user_?(id|name)?|uid)$`), 0, 0},
+	{"Gitea", regexp.MustCompile(`\|@gob/(uid|uname)$`), unboundedRequests, 16},
+	{"Fiber", regexp.MustCompile(`^\|@gob/(?i:user_?(id|name)?)$`), unboundedRequests, 36},
+	{"Spring Security", regexp.MustCompile(`\|sessionAttr:SPRING_SECURITY_CONTEXT/@java/authentication/principal(/|$)`), unboundedRequests, 0},
 }
 
-func libraryOf(path string) *library {
+func libraryOf(id leadID) *library {
 	for _, l := range libraries {
-		if l.path.MatchString(path) {
+		if l.pattern.MatchString(id.prefix + "|" + id.path) {
 			return l
 		}
 	}
@@ -64,7 +66,7 @@ var (
 )
 
 func newLead(id leadID) *lead {
-	l := &lead{leadID: id, library: libraryOf(id.path), owners: map[uint64]bool{}, idLengths: map[int]bool{}}
+	l := &lead{leadID: id, library: libraryOf(id), evidence: newEvidence()}
 	l.namesUser = l.library != unknownLibrary || userPath.MatchString(id.path)
 	l.input = inputPath.MatchString(camelCase.ReplaceAllString(id.path, "${1}_$2"))
 	for _, sign := range []struct {

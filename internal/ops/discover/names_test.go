@@ -46,6 +46,8 @@ func TestPrefixEndsBeforeID(t *testing.T) {
 		{"scs:session:", "ID", base64URL, 43},
 		{"spring:session:sessions:", "ID", hex + "-", 36},
 		{"authelia-session", "ID", base64URL, 32},
+		{"session_", "ID", "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", 52},
+		{"_oauth2_proxy-", "ID", hex, 32},
 		{"{shop}:web:", "ID", base64URL, 32},
 		{"web:", "ann:ID", base62, 32},
 		{"web:", "17:ID", base62, 32},

@@ -3,7 +3,6 @@ package discover
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,7 +25,7 @@ type Report struct {
 }
 
 // Found reports whether the report proposes a policy with an owner path.
-func (r *Report) Found() bool { return len(r.candidates) > 0 && len(r.candidates[0].leads) > 0 }
+func (r *Report) Found() bool { return len(r.candidates) > 0 && r.candidates[0].paths != nil }
 
 // Text formats the report for an operator. It contains no values, no complete key names and no
 // control characters other than newlines, and redis-cli accepts its commands as they are.
@@ -59,7 +58,6 @@ func (r *Report) Text() string {
 
 const (
 	hiddenPaths = `Paths not shown because a member name may be a token or is unsafe to print: %d.
-If the name is the same in every session, log in as a second user and try again.
 `
 	notFound = `
 No session of this user was found. Check that:
@@ -85,27 +83,23 @@ If "` + policyName + `" is already the name of a policy, choose another.
 
 func (c *candidate) write(b *strings.Builder, rank int) {
 	title := cmp.Or(c.library.name, "Unknown library")
-	if len(c.leads) == 0 {
+	if c.paths == nil {
 		title = "Unreadable sessions; without OWNER, only TOMBSTONE and MAXAGE apply"
 	}
 	command := slices.Concat([]string{"SESSION", "POLICY", "SET", policyName}, c.scope(), []string{"TOMBSTONE", strconv.Itoa(c.library.tombstone)})
 	fmt.Fprintf(b, "\n%d. %s\n\n   SELECT %d\n   %s\n\n", rank, title, c.db, redisconf.Join(command...))
 	fmt.Fprintf(b, "   Dry run: keys %d, owned %d, anonymous %d, unreadable %d\n", c.counts.keys, c.counts.owned, c.counts.anonymous, c.counts.unreadable)
-	if len(c.leads) > 0 {
-		owners := map[uint64]bool{}
-		for _, l := range c.leads {
-			maps.Copy(owners, l.owners)
-		}
-		fmt.Fprintf(b, "   Sample: keys %d, distinct owners %d\n", c.leads[0].sampled, len(owners))
+	if c.paths != nil {
+		fmt.Fprintf(b, "   Sample: keys %d, distinct owners %d\n", c.sampled, len(c.owners))
 	}
 	for _, note := range []struct {
 		applies bool
 		text    string
 	}{
 		{c.counts.unreadable > 0, "Warning: some keys are unreadable. If they are sessions, SESSION REVOKE cannot end them."},
-		{len(c.leads) > 0 && c.leads[0].input, "Warning: the names in this path suggest that a visitor controls the value."},
-		{len(c.leads) > 1, "Each OWNER matches different sessions. Check that the application's login sets all of them."},
-		{c.prefix == "", "The empty prefix covers the whole database. If the sessions have a prefix, pass --prefix."},
+		{c.input, "Warning: the names in this path suggest that a visitor controls the value."},
+		{c.merged, "Each OWNER matches different sessions. Check that the application's login sets all of them."},
+		{c.prefix == "" && c.idLength == 0, "The empty prefix covers the whole database. If the sessions have a prefix, pass --prefix."},
 		{c.library.tombstone == 0, "TOMBSTONE is 0 because this library keeps the session ID at login. See the guide for a remedy."},
 	} {
 		if note.applies {
