@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/costly"
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
@@ -52,6 +53,13 @@ func TestCostAuditOfOwnEntries(t *testing.T) {
 	for name, prepare := range map[string]func(l *policyLog){
 		"sessions":           func(l *policyLog) { l.do(costlyPolicy); l.apply(raftfsm.SessionsEntry(l.now)); l.addCostlyHashes() },
 		"unindexed sessions": func(l *policyLog) { l.addCostlyHashes(); l.do(costlyPolicy) },
+		"unindexed bombs": func(l *policyLog) {
+			bomb := costly.Sessions(1 << 20)[0]
+			for i := range costlyKeys {
+				l.submit(l.call("set", fmt.Sprint("z:", i), bomb.Value, "PXAT", fmt.Sprint(expiryTime)))
+			}
+			l.do("session policy set z PREFIX z: OWNER " + bomb.Path + " TOMBSTONE 60")
+		},
 		"long names": func(l *policyLog) {
 			for i := range 56 {
 				l.submit(l.call("set", fmt.Sprint(i, strings.Repeat("k", 1<<20)), "v", "PXAT", fmt.Sprint(expiryTime)))

@@ -87,6 +87,9 @@ func (a *audit) fixtureKeys(spec *command.Spec) []string {
 	return keys
 }
 
+// auditReference is the command whose CPU time per unit of work others are compared with.
+var auditReference = []string{"EVAL", "local s = 0 for i = 1, 1e5 do s = s + i % 7 end", "0"}
+
 func newAudit(t *testing.T) *audit {
 	t.Helper()
 	a := &audit{memory: newPolicyMemory(t), generator: extreme.Generator{Huge: auditHuge(), Many: auditMany}}
@@ -108,9 +111,8 @@ func newAudit(t *testing.T) *audit {
 		"function": {"f"}, "library-name": {"audit"}, "rule": {"on", "~" + huge, ">" + huge},
 		"function-code": {auditLibrary, auditLibrary + strings.Repeat(" local function f() a=a+a end", 100) + "--" + huge},
 	}
-	reference := []string{"EVAL", "local s = 0 for i = 1, 1e5 do s = s + i % 7 end", "0"}
 	a.Auditor = testkit.NewAuditor(!testing.Short(), func() (testkit.Cost, int64) {
-		cost, work, _ := a.execute(reference, 1)
+		cost, work, _ := a.execute(auditReference, 1)
 		return cost, work
 	})
 	return a

@@ -1,21 +1,30 @@
 // Package ownerpath extracts the owner of a session from its serialized value. It knows nothing
 // about keys or policies.
 //
-// A path such as @json/passport/user is a list of steps. A format step opens a string. Any other
-// step selects a member by its string, symbol or integer key, by its index, or by the bare name of
-// a property, attribute or instance variable. If several members match, the first one counts.
+// A path such as @json/passport/user is a list of steps. A format step opens a string; @zlib and
+// @gzip yield another string. Any other step selects a member by its string, symbol or integer key,
+// by its index, or by the bare name of a field, property, attribute or instance variable.
 //
 // # Results
 //
-// A string, byte string or symbol is the owner as it is stored, without conversion between
-// character sets. An integer becomes decimal text; in binary encodings its magnitude must fit in 64
-// bits. Null and the empty string are [Anonymous], and any other final value is [Unreadable].
+// A string, byte string or symbol is the owner as it is stored, except that JSON's escapes and
+// Java's modified UTF-8 become UTF-8. An integer becomes decimal text; in binary encodings its
+// magnitude must fit in 64 bits.
 //
-// A well-formed value in which the path ends early is Anonymous, because the application finds no
-// user there either. This covers a missing member, a member step into a scalar, and a format step
-// on something other than a string. Bytes that are not in the stated format, such as the token in
-// a lock key, are Unreadable. The readers are not validators: they check only what they need to
-// find the boundaries of values, and all but pickle stop at the owner.
+// Read fails closed, because an anonymous session escapes revocation unnoticed. A value is
+// [Anonymous] only if the path ends, possibly early, at null, false, an empty string, or a member
+// that a map or list lacks. A field that gob omits counts as null. Everything else is [Unreadable]:
+//
+//   - bytes that are not in the stated format, such as the token in a lock key;
+//   - a final value that is not a string or an integer;
+//   - a format step on anything but a string, or a member step into a scalar;
+//   - a name instead of an index in a list that is not empty;
+//   - a field that an object lacks, because another class may keep the owner elsewhere;
+//   - a member that a map seems to lack, if the class of one of its keys defines the encoding;
+//   - a step that matches several members, such as a string and a symbol.
+//
+// The readers are not validators. They check only what they need to find the boundaries of values,
+// and stop at the owner if a serializer cannot have written another match after it.
 //
 // # Untrusted input
 //
@@ -27,12 +36,14 @@
 //
 // Everything that the serializers write can be skipped, but not everything can be on the path:
 //
-//   - A step into a MessagePack extension or a Ruby object with _dump or marshal_dump is
-//     Unreadable.
+//   - A step into a MessagePack extension, a Ruby object with _dump or marshal_dump, a Go value
+//     that encodes itself, or an Externalizable Java object is Unreadable.
 //   - A step into a PHP Serializable object expects its payload to be the output of serialize. A
 //     reference to a value inside or after such an object is Unreadable.
 //   - Steps see the items and the state of a pickled object, but not its constructor arguments.
-//     These hold the contents of named tuples and str subclasses, of bytes before protocol 3, and
-//     of most dict subclasses before protocol 2.
-//   - In pickle protocol 0, keys on the path and the owner must be ASCII without escapes.
+//     These hold the contents of named tuples and str subclasses, and of bytes in protocol 2.
+//     Protocols 0 and 1 are Unreadable.
+//   - Steps see the fields of a Java object, but not what its writeObject method adds, except in
+//     the common maps and lists of java.util. As the specification requires, such a method must
+//     write the fields first. Only the first object of a stream is read.
 package ownerpath

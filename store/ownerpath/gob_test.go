@@ -219,3 +219,21 @@ func TestAgreesWithGob(t *testing.T) {
 		checkGob(t, encodeGob(t, root.Addr().Interface()), "@gob", root)
 	}
 }
+
+// If both Read and encoding/gob can decode a value, they find the same owner.
+func FuzzGob(f *testing.F) {
+	g := gobGenerator{rand.New(rand.NewPCG(1, 0))}
+	for range 20 {
+		f.Add(encodeGob(f, g.build(reflect.TypeFor[map[string]any](), 3).Interface()))
+	}
+	f.Fuzz(func(t *testing.T, value string) {
+		var session map[string]any
+		got := read(t, "@gob/user", value)
+		if got == unreadable || gob.NewDecoder(strings.NewReader(value)).Decode(&session) != nil {
+			return
+		}
+		if want := gobScalar(indirect(reflect.ValueOf(session["user"]))); got != want {
+			t.Fatalf("%q: got %q, want %q", value, got, want)
+		}
+	})
+}

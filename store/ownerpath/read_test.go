@@ -114,6 +114,26 @@ var examples = []struct{ path, value, want string }{
 	{"@marshal/0", "\x04\b[\x06@\x06", unreadable},
 	{"@marshal", "\x04\b\"\xfa", unreadable},
 	{"@marshal", "\x04\x09i\x0a", unreadable},
+
+	{"@gob/0", gobSlice + "\x01\x00", anonymous},
+	{"@gob/0", gobSlice + "\x00" + gobSlice + "\x01" + gobFive, unreadable},
+	{"@gob/0", gobSlice + "\x01" + gobFive[:7], unreadable},
+	{"@gob/0", gobSlice + "\x01\x01x\xff\x84\x01\x00\x00", unreadable},
+	{"@gob/U", gobStruct + "\x03\xff\x82\x00", anonymous},
+	{"@gob/V", gobStruct + "\x03\xff\x82\x00", unreadable},
+	{"@gob/U", gobStruct + "\x05\xff\x82\x03\x0a\x00", unreadable},
+	{"@gob/U", gobStruct + gobStruct + "\x03\xff\x82\x00", unreadable},
+	{"@gob/u", "lock-token", unreadable},
+
+	{"@java", "\xac\xed\x00\x05yt\x00\x0b\xc0\x80\xed\xa0\xbd\xed\xb8\x80\xed\xa0\x80", "=\x00😀\xed\xa0\x80"},
+	{"@java/u", "\xac\xed\x00\x05p", anonymous},
+	{"@java/u", "\xac\xed\x00\x05p" + javaFive, unreadable},
+	{"@java/0/0/1", javaPair + "q\x00\x7e\x00\x01" + javaFive, "=5"},
+	{"@java/1", javaPair + "q\x00\x7e\x00\x02" + javaFive, unreadable},
+	{"@java/1", javaPair + "y" + javaFive, unreadable},
+	{"@java/0/a", javaPair + javaObject + "pxp", anonymous},
+	{"@java/0/b", javaPair + javaObject + "pxp", unreadable},
+	{"@java/1", javaPair + "sr\x00\x01A" + javaVersion + "\x04\x00\x00xpx" + javaFive, unreadable},
 }
 
 func TestReadClassifiesValues(t *testing.T) {
@@ -133,13 +153,19 @@ func FuzzRead(f *testing.F) {
 	for _, l := range libraries {
 		f.Add(l.path, string(librarySession(f, l.name)), uint16(500))
 	}
+	for _, s := range costlySessions(200) {
+		if len(s.Value) < 1000 {
+			f.Add(s.Path, s.Value, uint16(1000))
+		}
+	}
 	f.Fuzz(func(t *testing.T, path, text string, limit uint16) {
 		p, err := ownerpath.Parse(path)
 		if err != nil {
 			return
 		}
+		const highLimit = 1 << 20 // some values cost any amount of work
 		value := []byte(text)
-		first := p.Read(nil, value, typicalLimit)
+		first := p.Read(nil, value, highLimit)
 		want := outcome(first)
 		if (len(first.Owner) > 0) != (first.Kind == ownerpath.Owned) {
 			t.Fatalf("invalid result %+v", first)
@@ -147,7 +173,7 @@ func FuzzRead(f *testing.F) {
 		if clear(first.Owner); string(value) != text {
 			t.Fatal("the value was modified, or the owner aliases it")
 		}
-		if first.Work > typicalLimit {
+		if first.Work > highLimit {
 			return
 		}
 		if got := p.Read([]byte("old"), value, first.Work); outcome(got) != want || got.Work != first.Work {
