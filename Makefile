@@ -100,8 +100,9 @@ full-fuzz:
 
 full-mutants: mutants
 
+full-sessions: ALSO := ./store/ownerpath
 $(addprefix full-,$(AREAS)): full-%: install-base
-	$(FULL) ./integration/$*/...
+	$(FULL) ./integration/$*/... $(ALSO)
 
 full-clients full-deploy full-migration full-sessions full-standby: install-libraries
 full-compat full-migration full-scale: install-oracles
