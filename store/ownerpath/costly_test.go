@@ -50,7 +50,7 @@ func TestWorkCoversTime(t *testing.T) {
 	}
 }
 
-// costlySessions returns the paddings and the other costly values, which cost about the given work or more.
+// costlySessions returns all values that are built to cost about the given work or more.
 func costlySessions(work int) []costly.Session {
 	sessions := costly.Sessions(work)
 	text := randomText(rand.New(rand.NewPCG(1, 0)), work/4)

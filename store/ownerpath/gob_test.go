@@ -43,11 +43,9 @@ type (
 
 // gobTypes are the types that occur in interface values.
 var gobTypes = sync.OnceValue(func() []any {
-	types := []any{
-		"", "", 0, int8(0), uint64(0), false, 1.5, []byte{}, gobKey(""), time.Time{}, new(big.Int), netip.Addr{},
-		struct{}{}, []struct{}{}, gobEntity{}, []gobEntity{}, [][]int{}, map[gobEntity]string{}, gobTree{},
-		[]any{}, []any{}, map[string]any{}, map[any]any{}, map[any]any{}, &gobAccount{}, gobSession{},
-	}
+	types := []any{"", "", 0, int8(0), uint64(0), false, 1.5, []byte{}, gobKey(""), time.Time{}, new(big.Int), netip.Addr{}}
+	types = append(types, struct{}{}, []struct{}{}, gobEntity{}, []gobEntity{}, [][]int{}, map[gobEntity]string{}, gobTree{})
+	types = append(types, []any{}, []any{}, map[string]any{}, map[any]any{}, map[any]any{}, &gobAccount{}, gobSession{})
 	for _, v := range types {
 		gob.Register(v)
 	}

@@ -63,7 +63,7 @@ func (r jsonReader) mayRecurEscaped(s *step) bool {
 }
 
 func (r jsonReader) space() {
-	for jsonClass[r.peek()] == jsonSpace && r.spend(3) {
+	for b := r.peek(); b <= ' ' && jsonClass[b] == jsonSpace && r.spend(3); b = r.peek() {
 		r.pos++
 	}
 }

@@ -32,14 +32,11 @@ type Result struct {
 func (p *Path) Read(buf, value []byte, limit int64) Result {
 	c := cursor{data: value, limit: limit, failed: len(value) >= math.MaxInt32} // offsets have 32 bits
 	c.spend(readWork)
-	return follow(c, buf, p.layers)
+	return c.follow(buf, p.layers)
 }
 
-// follow applies layers to all of c.data. The cursor is passed by value so that its data can be on
-// the goroutine's stack.
-func follow(c cursor, buf []byte, layers []layer) Result {
-	var scratch [1024]byte
-	decoded := scratch[:0]
+// follow applies layers to all of c.data.
+func (c *cursor) follow(buf []byte, layers []layer) Result {
 	t := token{kind: text, to: len(c.data)}
 	for i, l := range layers {
 		if t.empty() {
@@ -49,26 +46,34 @@ func follow(c cursor, buf []byte, layers []layer) Result {
 			t = c.fail()
 			break
 		}
-		c.data, c.pos = c.bytes(t), 0
+		c.data, c.pos = c.data[t.from:t.to], 0
 		if l.format.compressed() {
-			return followCompressed(c, buf, layers[i:])
+			return followCompressed(*c, buf, layers[i:])
 		}
-		t = c.find(l)
-		if t.kind == jsonText || t.kind == javaText {
-			decoded = c.unescape(decoded, t)
-			c.data, t = decoded, token{kind: text, to: len(decoded)}
+		if t = c.find(l); t.kind == jsonText || t.kind == javaText {
+			return followEscaped(*c, t, buf, layers[i+1:])
 		}
 	}
 	return c.result(buf, t)
 }
 
-// followCompressed is separate from follow so that only compressed values need its large frame.
+// followEscaped is follow for the decoded string t. As a separate function with its own cursor, it
+// keeps the data on the stack, and other values do not pay for clearing the array.
+//
+//go:noinline
+func followEscaped(c cursor, t token, buf []byte, layers []layer) Result {
+	var scratch [1024]byte
+	c.data = c.unescape(scratch[:0], t)
+	return c.follow(buf, layers)
+}
+
+// followCompressed is like followEscaped for the compressed format in layers[0].
 //
 //go:noinline
 func followCompressed(c cursor, buf []byte, layers []layer) Result {
 	var scratch [16 << 10]byte
 	c.data = decompress(&c, scratch[:0], layers[0].format)
-	return follow(c, buf, layers[1:])
+	return c.follow(buf, layers[1:])
 }
 
 // find returns the token that the steps of l lead to. A table of functions would move the cursor
@@ -94,8 +99,8 @@ func (c *cursor) find(l layer) token {
 	}
 }
 
-// unescape decodes the escaped string t, reusing buf if it is large enough. A string never grows
-// when it is decoded, so t may itself be located in buf.
+// unescape decodes the escaped string t, which never makes it longer. It uses buf if that is large
+// enough.
 func (c *cursor) unescape(buf []byte, t token) []byte {
 	raw := c.bytes(t)
 	if !c.spend(2 * len(raw)) {

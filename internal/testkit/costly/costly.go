@@ -20,8 +20,8 @@ func Sessions(work int) []Session {
 	spaces := strings.Repeat(" ", work/4)
 	bomb := compress(zlib.NewWriter, spaces)
 	const (
-		// A dynamic block in which only the end of the block has a code, padded to whole bytes by an
-		// empty stored block.
+		// A dynamic block in which only the end of the block has a code, padded to whole bytes by
+		// an empty stored block.
 		emptyTables = "\x04\xc0\x81\x08\x00\x00\x00\x00\x20\x7f\xeb\x03\x00\x00\xff\xff"
 		emptyBlocks = "\x02\x08\x20\x80\x00" // four fixed blocks
 
