@@ -8,17 +8,25 @@ import (
 
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // The settings of the workload's policy. They are long enough to span restarts and failovers.
 const (
 	sessionTombstone = 10 * time.Second
 	sessionMaxAge    = 8 * time.Second
+	sessionBlock     = 5 * time.Second
 )
 
-// sessionProbe returns the cluster time in ms, and whether a key has the given value.
+// sessionProbe returns the cluster time in ms, whether KEYS[1] holds a value that is not anonymous,
+// and whether KEYS[2] exists.
 const sessionProbe = `local t = redis.call('TIME')
-return {t[1] * 1000 + math.floor(t[2] / 1000), redis.call('GET', KEYS[1]) == ARGV[1] and 1 or 0}`
+local present = (redis.call('GET', KEYS[1]) or 'null') ~= 'null'
+return {t[1] * 1000 + math.floor(t[2] / 1000), present and 1 or 0, redis.call('EXISTS', KEYS[2])}`
+
+// sessionChurn begins and ends many sessions, so that tombstones are dropped if maxmemory is low.
+const sessionChurn = `for i = 1, 4000 do
+redis.call('SET', ARGV[1] .. i, '"churn"') redis.call('DEL', ARGV[1] .. i) end`
 
 // sessionsWorkload checks session policies. Each client logs in and keeps writing its session back,
 // until well after a logout, a revocation or MAXAGE has ended it. Every command is followed by a
@@ -30,7 +38,16 @@ type login struct {
 	key, owner string
 	began      bool
 	ends       time.Duration
-	cause      string // what ends the session
+	cause      string        // what ends the session
+	blockEnds  time.Duration // 0 unless the owner was blocked
+	dropped    int64         // the policy's count of dropped tombstones while the session was live
+}
+
+// An observation is the state right after a command.
+type observation struct {
+	now     time.Duration
+	present bool
+	dropped int64
 }
 
 func (sessionsWorkload) Run(ctx context.Context, e *Env) {
@@ -50,44 +67,101 @@ func (sessionsWorkload) Run(ctx context.Context, e *Env) {
 	})
 }
 
-// next returns a random command, and reports whether it ends the session.
-func (l *login) next(e *Env) (command []string, logout bool) {
-	logouts := [][]string{{"SESSION", "REVOKE", e.Name, l.owner}, {"DEL", l.key}, {"SET", l.key, "null", "EX", "1"}}
-	switch n := e.IntN(60); {
-	case l.began && n < len(logouts):
-		return logouts[n], true
-	case l.began && n < 20:
-		return []string{"PERSIST", l.key}, false
+// next returns a random command, and what ends the session if the command does.
+func (l *login) next(e *Env) (command []string, cause string) {
+	const unreadable = "?"
+	switch n := e.IntN(80); {
+	case !l.began:
+	case n == 0:
+		return []string{"SESSION", "REVOKE", e.Name, l.owner}, "REVOKE"
+	case n == 1:
+		return []string{"SESSION", "REVOKE", e.Name, l.owner, "BLOCK", fmt.Sprint(sessionBlock.Seconds())}, "BLOCK"
+	case n == 2:
+		return []string{"DEL", l.key}, "DEL"
+	case n == 3:
+		return []string{"SET", l.key, "null", "EX", "1"}, "SET"
+	case n == 4 && e.IntN(4) == 0:
+		return []string{"EVAL", sessionChurn, "0", fmt.Sprint(l.key, ":", e.IntN(1<<30), ":")}, ""
+	case n < 8:
+		return []string{"SET", e.Name + ":lock", unreadable, "EX", "2"}, ""
+	case n < 20:
+		return []string{"SET", l.key, unreadable, "EX", "3600"}, ""
+	case n < 35:
+		return []string{"PERSIST", l.key}, ""
 	}
-	return []string{"SET", l.key, l.owner, "EX", "3600"}, false
+	return []string{"SET", l.key, l.owner, "EX", "3600"}, ""
+}
+
+// observe executes a command and then reads the given key. The observation is nil if the command
+// failed or is in doubt.
+func observe(e *Env, c *Client, key string, command []string) (o *observation, rejected bool) {
+	r := c.multiExec(command, []string{"EVAL", sessionProbe, "2", key, e.Name + ":lock"}, []string{"SESSION", "POLICY", "LIST"})
+	if r.Outcome != testkit.Done || slices.ContainsFunc(r.Elems, func(r testkit.Reply) bool { return r.Err() != nil }) {
+		return nil, r.Outcome == testkit.Rejected
+	}
+	probe, policy := r.Elems[1].Elems, r.Elems[2].Elems[0].Map()
+	if probe[2].Int() > policy["unreadable"].Int() {
+		e.Violatef("revocation", "an unreadable key is not counted")
+	}
+	return &observation{time.Duration(probe[0].Int()) * time.Millisecond, probe[1].Int() == 1, policy["dropped"].Int()}, false
 }
 
 // step executes and checks one command. It returns false once nothing more can be checked.
 func (l *login) step(e *Env, c *Client) bool {
-	command, logout := l.next(e)
-	r := c.multiExec(command, []string{"EVAL", sessionProbe, "1", l.key, l.owner})
-	if r.Outcome != testkit.Done || slices.ContainsFunc(r.Elems, func(r testkit.Reply) bool { return r.Err() != nil }) {
-		// Give up if the session may begin or end at an unknown time.
-		return r.Outcome == testkit.Rejected || l.began && !logout
-	}
-	now, present := time.Duration(r.Elems[1].Elems[0].Int())*time.Millisecond, r.Elems[1].Elems[1].Int() == 1
+	command, cause := l.next(e)
+	o, rejected := observe(e, c, l.key, command)
 	switch {
+	case o == nil: // give up if the session may begin or end at an unknown time
+		return rejected || l.began && cause == ""
 	case !l.began:
-		l.began, l.ends, l.cause = true, now+sessionMaxAge, "MAXAGE"
-	case logout && now < l.ends:
-		l.ends, l.cause = now, command[0]
+		l.began, l.ends, l.cause = true, o.now+sessionMaxAge, "MAXAGE"
+	case cause != "" && o.now < l.ends:
+		l.ends, l.cause = o.now, cause
 	}
-	switch {
-	case now >= l.ends+sessionTombstone:
+	if o.now <= l.ends {
+		l.dropped = o.dropped
+	}
+	if cause == "BLOCK" {
+		l.blockEnds = o.now + sessionBlock
+	}
+	return l.check(e, o) && (l.blockEnds == 0 || l.logInAgain(e, c))
+}
+
+func (l *login) check(e *Env, o *observation) (more bool) {
+	revoked, tombstone := l.cause == "REVOKE" || l.cause == "BLOCK", sessionTombstone
+	if revoked {
+		tombstone = session.RevocationSeconds * time.Second
+	}
+	switch age := o.now - l.ends; {
+	case age < 0 && !o.present:
+		e.Violatef("P1", "%s was lost %v before MAXAGE", l.key, -age)
+	case age >= tombstone, age >= 2*sessionTombstone && !o.present:
 		e.Count("sessions: stayed ended after " + l.cause)
-	case now >= l.ends && present:
-		e.Violatef("P4", "%s was read %v after %s had ended it", l.key, now-l.ends, l.cause)
-	case now < l.ends && !present:
-		e.Violatef("P1", "%s was lost %v before MAXAGE", l.key, l.ends-now)
-	default:
+	case age < 0, !o.present:
 		return true
+	case !revoked && o.dropped > l.dropped:
+		e.Count("sessions: returned after its tombstone was dropped")
+	default:
+		e.Violatef("P4", "%s was read %v after %s had ended it", l.key, age, l.cause)
 	}
 	return false
+}
+
+// logInAgain checks that a session with a new ID begins if and only if the block has ended.
+func (l *login) logInAgain(e *Env, c *Client) (more bool) {
+	key := fmt.Sprint(l.key, ":new", e.IntN(1<<30))
+	switch o, _ := observe(e, c, key, []string{"SET", key, l.owner, "EX", "1"}); {
+	case o == nil:
+	case o.present != (o.now >= l.blockEnds):
+		e.Violatef("revocation", "%s exists: %t, %v after the end of its owner's block", key, o.present, o.now-l.blockEnds)
+		return false
+	case o.present:
+		l.blockEnds = 0
+		e.Count("sessions: logged in after a block")
+	default:
+		e.Count("sessions: login was blocked")
+	}
+	return true
 }
 
 // Check has nothing to do, because Run checks each reply.

@@ -39,6 +39,7 @@ type settings struct {
 	segmentBytes                    int
 	encrypted                       bool
 	oldRelease                      bool // the nodes start at apply level 1
+	maxMemory                       string
 }
 
 type plannedFault struct {
@@ -94,8 +95,15 @@ func newPlan(seed uint64) *plan {
 		p.scenario.adjust(p)
 	}
 	p.workloads = subset(r, p.scenario.workloads(p), 4)
+	if p.maxMemory = "0"; p.runs("sessions") && !p.runs("digest") { // digest stores large values
+		p.maxMemory = "2mb" // makes the sessions workload drop tombstones
+	}
 	p.scheduleFaults(r)
 	return p
+}
+
+func (p *plan) runs(workload string) bool {
+	return slices.ContainsFunc(p.workloads, func(d verify.Definition) bool { return d.Name == workload })
 }
 
 func (p *plan) scheduleFaults(r *rand.Rand) {
