@@ -273,13 +273,20 @@ groups:
           runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#rolling-upgrade
 
       # Session policies
-      # Without OWNER every matching key is a session, so such a policy never raises this alert.
       - alert: HoldfastSessionOwnersNotFound
         expr: |
           max by (job, policy) (holdfast_session_keys and holdfast_session_indexing == 0) > 0
             and max by (job, policy) (holdfast_session_active) == 0
+          or max by (job, policy) (holdfast_session_unreadable_keys >= 5
+            and holdfast_session_unreadable_keys > holdfast_session_keys / 20)
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "Keys match session policy {{ $labels.policy }}, but none has an owner."
+          summary: "Session policy {{ $labels.policy }} finds no owners, or cannot read many of its keys."
           runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-owners-not-found
+      - alert: HoldfastSessionTombstonesDropped
+        expr: max by (job, policy) (increase(holdfast_session_tombstones_dropped_total[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Session policy {{ $labels.policy }} is dropping tombstones early to save memory."
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-tombstones-dropped

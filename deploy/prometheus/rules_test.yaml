@@ -709,6 +709,31 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, policy: web}
             exp_annotations:
-              summary: "Keys match session policy web, but none has an owner."
+              summary: "Session policy web finds no owners, or cannot read many of its keys."
               runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-owners-not-found
       - {eval_time: 43m, alertname: HoldfastSessionOwnersNotFound, exp_alerts: []}
+
+  - name: One session policy cannot read many keys and drops tombstones; another has a few locks.
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_session_keys{job="holdfast", instance="a", policy="web"}', values: '1000x35'}
+      - {series: 'holdfast_session_unreadable_keys{job="holdfast", instance="a", policy="web"}', values: '51x35'}
+      - {series: 'holdfast_session_tombstones_dropped_total{job="holdfast", instance="a", policy="web"}', values: '0x5 9x30'}
+      - {series: 'holdfast_session_keys{job="holdfast", instance="a", policy="php"}', values: '10x35'}
+      - {series: 'holdfast_session_unreadable_keys{job="holdfast", instance="a", policy="php"}', values: '4x35'}
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: HoldfastSessionOwnersNotFound
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, policy: web}
+            exp_annotations:
+              summary: "Session policy web finds no owners, or cannot read many of its keys."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-owners-not-found
+      - eval_time: 8m
+        alertname: HoldfastSessionTombstonesDropped
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, policy: web}
+            exp_annotations:
+              summary: "Session policy web is dropping tombstones early to save memory."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-tombstones-dropped
+      - {eval_time: 20m, alertname: HoldfastSessionTombstonesDropped, exp_alerts: []}

@@ -35,8 +35,7 @@ func DescribePolicies(stats []session.Stats) (list []Policy) {
 
 func (p *Policy) indexing() bool { return p.State == session.Indexing.String() }
 
-// ownerless reports whether keys match the policy but none has an owner. That is never the case
-// without OWNER, because every matching key is then a session.
+// ownerless reports whether keys match the policy but none has an owner.
 func (p *Policy) ownerless() bool { return !p.indexing() && p.Keys > 0 && p.Sessions == 0 }
 
 // unreadable reports whether more than 5% of the keys, and more than a few, are unreadable. Locks
