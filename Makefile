@@ -107,6 +107,7 @@ $(addprefix full-,$(AREAS)): full-%: install-base
 full-clients full-deploy full-migration full-sessions full-standby: install-libraries
 full-compat full-migration full-scale: install-oracles
 full-deploy: install-deploy
+full-sessions: install-applications
 
 install-%:
 	@tools/install.sh $*

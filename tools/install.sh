@@ -53,17 +53,17 @@ group_deploy() {
 
 # Newer Redis and Valkey servers to compare against. Debian does not package them.
 group_oracles() {
-	local package dir
+	local package
 	for package in redis-server=7.2 redis-server=8 valkey-server=9; do
-		dir=$cache/oracles/${package/=/-}
-		[ -x "$dir/bin/${package%=*}" ] && continue
-		if ! command -v micromamba >/dev/null; then
-			echo "micromamba is not installed, so $package is tested only if it is on the PATH." >&2
-			continue
-		fi
-		echo "installing $package from conda-forge into $dir"
-		retry micromamba create --yes --quiet --prefix "$dir" --channel conda-forge "$package"
+		install_conda oracles "$package"
 	done
+}
+
+# The large applications and runtimes that session policies are tested with.
+group_applications() {
+	install_system $(missing default-jdk-headless:javac sqlite3:sqlite3 puma ruby-{railties,activerecord,devise,sqlite3})
+	install_conda applications gitea=1.25
+	install_conda applications oauth2-proxy=7.15
 }
 
 # missing prints the names of the given packages that are not available.
@@ -110,6 +110,18 @@ install_system() {
 	retry "${apt[@]}" install --yes --no-install-recommends "$@" >/dev/null || status=$?
 	rm -r "$stubs"
 	return $status
+}
+
+# install_conda installs PROGRAM=VERSION from conda-forge into the given directory of the cache.
+install_conda() {
+	local package=$2 dir=$cache/$1/${2/=/-}
+	[ -x "$dir/bin/${package%=*}" ] && return
+	if ! command -v micromamba >/dev/null; then
+		echo "micromamba is not installed, so $package is tested only if it is on the PATH." >&2
+		return
+	fi
+	echo "installing $package from conda-forge into $dir"
+	retry micromamba create --yes --quiet --prefix "$dir" --channel conda-forge "$package"
 }
 
 need_apt() {
