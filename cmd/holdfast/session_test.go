@@ -128,7 +128,7 @@ func TestDiscoverRecordedSessions(t *testing.T) {
 		{"flask-msgpack", "session:", 43, "OWNER @msgpack/_user_id TOMBSTONE 0"},
 		{"warden", "rack:session:", 64, "OWNER @marshal/warden.user.user.key/0/0 TOMBSTONE 86400"},
 		{"gitea", "", 16, "IDLENGTH 16 OWNER @gob/uid TOMBSTONE 86400"},
-		{"scs", "scs:session:", 43, "OWNER @gob/Values/userID TOMBSTONE 86400"},
+		{"scs", "scs:session:", 43, "OWNER @gob/Values/user TOMBSTONE 86400"},
 	} {
 		k.do("SELECT", strconv.Itoa(db))
 		k.do("SET", c.prefix+k.secret(c.idLength), recordedSession(t, c.name))

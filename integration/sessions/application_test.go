@@ -24,9 +24,14 @@ import (
 //	POST /login?user=NAME   creates a session
 //	GET  /                  reads the session
 //	POST /visit             increments the visit count
-//	POST /slow              requests WORK before incrementing the count; only in policyLibraries
 //	POST /logout            deletes the session
 //	POST /everywhere        deletes all of the user's sessions, if Library.Everywhere is set
+//
+// Applications with a session policy also have pages that load the session and then request WORK:
+//
+//	POST /slow                   increments the visit count
+//	POST /slow-login?user=NAME   creates a session
+//	POST /slow-renew             moves the session to a new ID
 //
 // The status is 401 without a session, and 500 if the session could not be read or stored.
 //

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
@@ -29,13 +28,18 @@ func runDiscover(t *testing.T, n *testkit.Node, password string, flags ...string
 func (s *site) discoveredPolicy(t *testing.T) []string {
 	t.Helper()
 	master := s.cluster.Nodes[s.cluster.WaitMaster(clusterTimeout)]
-	output, err := runDiscover(t, master, "", "--db", strconv.Itoa(s.database))
+	return s.discoverOn(t, master, "")
+}
+
+// discoverOn is like discoveredPolicy, for a given node and password.
+func (s *site) discoverOn(t *testing.T, n *testkit.Node, password string) []string {
+	t.Helper()
+	output, err := runDiscover(t, n, password, "--db", strconv.Itoa(s.database))
 	if err != nil {
 		t.Fatalf("%s: holdfast session discover: %v\n%s", s.Name, err, output)
 	}
 	const start = "SESSION POLICY SET "
-	policy, _ := resp.SplitLine(start + harness.Between(t, output, start, "\n"))
-	return policy
+	return splitCommand(start + harness.Between(t, output, start, "\n"))
 }
 
 // optionValues returns the values of an option in a SESSION POLICY SET command.

@@ -26,26 +26,56 @@ const (
 // and one set of applications.
 func TestSessionPolicies(t *testing.T) {
 	t.Parallel()
-	f := newPolicyFixture(t)
+	f := newPolicyFixture(t, policyLibraries)
+	t.Run("UnchangedIDIsLockedOut", f.unchangedIDIsLockedOut)
+	t.Run("VisitorHasNoMaxAge", f.visitorHasNoMaxAge)
+	t.Run("LocksAndCacheMatchRedis", f.locksAndCacheMatchRedis)
+	f.runCommon(t)
+}
+
+// P1, P4: the guide's other policies work with the applications that are too large for every run.
+func TestSessionPoliciesOfLargeApplications(t *testing.T) {
+	needFull(t, "gitea", "sqlite3", "puma")
+	t.Parallel()
+	f := newPolicyFixture(t, fullPolicyLibraries)
+	f.rounds = 2
+	t.Run("RememberMeSurvivesRevocation", f.rememberMeSurvivesRevocation)
+	t.Run("GiteaWithoutOwner", f.giteaWithoutOwner)
+	f.runCommon(t)
+}
+
+// needFull skips the test unless the run is a full one and the programs are installed.
+func needFull(t *testing.T, programs ...string) {
+	t.Helper()
+	if !testkit.Full() {
+		t.Skip("runs only in make test-full")
+	}
+	testkit.Need(t, programs...)
+}
+
+// runCommon runs the subtests that apply to every library.
+func (f *policyFixture) runCommon(t *testing.T) {
+	t.Helper()
 	t.Run("SessionReturnsWithoutPolicy", f.sessionReturnsWithoutPolicy)
 	t.Run("DiscoverFindsDocumentedPolicy", f.discoverFindsDocumentedPolicy)
 	t.Run("RevokeEndsOnlyChosenSessions", f.revokeEndsOnlyChosenSessions)
 	t.Run("LoginEndsOldestSession", f.loginEndsOldestSession)
 	t.Run("EndIsFinal", f.endIsFinal)
-	t.Run("UnchangedIDIsLockedOut", f.unchangedIDIsLockedOut)
-	t.Run("VisitorHasNoMaxAge", f.visitorHasNoMaxAge)
-	t.Run("LocksAndCacheMatchRedis", f.locksAndCacheMatchRedis)
+	t.Run("RevocationOutlastsTombstone", f.revocationOutlastsTombstone)
+	t.Run("BlockStopsRequestsInFlight", f.blockStopsRequestsInFlight)
+	t.Run("IDChangeEscapesWithoutBlock", f.idChangeEscapesWithoutBlock)
 	t.Run("EndIsFinalAcrossFailover", f.endIsFinalAcrossFailover)
 	t.Run("BusySessionEndsAtMaxAge", f.busySessionEndsAtMaxAge)
 }
 
-// Every policy in the guide and the README is one that TestSessionPolicies runs.
+// Every policy in the guide and the README is one that a test runs.
 func TestDocumentedPoliciesAreTested(t *testing.T) {
 	text := harness.ReadRepoFile(t, policyGuide) + harness.ReadRepoFile(t, "README.md")
 	text = strings.Replace(text, sampleDiscovery(t), "", 1)
+	tested := slices.Concat(policyLibraries, fullPolicyLibraries, []sessions.Library{{Name: oauth2Proxy}})
 	for _, line := range regexp.MustCompile(`(?m)^ *SESSION POLICY SET .*`).FindAllString(text, -1) {
-		if !slices.ContainsFunc(policyLibraries, func(l sessions.Library) bool {
-			return slices.Equal(strings.Fields(line), documentedPolicy(t, policyGuide, l.Name))
+		if !slices.ContainsFunc(tested, func(l sessions.Library) bool {
+			return slices.Equal(splitCommand(line), documentedPolicy(t, policyGuide, l.Name))
 		}) {
 			t.Errorf("no test uses %s", line)
 		}
@@ -119,9 +149,14 @@ func (s *site) wantEnded(t *testing.T, b *browser) {
 func (f *policyFixture) sessionReturnsWithoutPolicy(t *testing.T) {
 	f.reset(t)
 	for _, s := range f.sites {
-		if old := s.race(t, byLogout)(); s.Name == "django" {
+		switch old := s.race(t, byLogout)(); {
+		case s.Name == "django":
 			wantAnonymous(t, old)
-		} else {
+		case s.isSpring(): // the late write leaves a fragment, which fails every later request
+			if _, _, err := old.get(http.MethodGet, "/"); err == nil || !strings.Contains(err.Error(), "creationTime") {
+				t.Errorf("%s: error %v, want a missing creationTime", s.Name, err)
+			}
+		default:
 			wantLoggedIn(t, old)
 		}
 	}
@@ -169,7 +204,7 @@ func (f *policyFixture) endIsFinal(t *testing.T) {
 		s.setPolicy(t, "MAXAGE", strconv.Itoa(maxAge))
 		s.wantEnded(t, s.race(t, byIdleTimeout)())
 		s.setPolicy(t)
-		for range harness.Pick(2, 20) {
+		for range harness.Pick(2, f.rounds) {
 			s.wantEnded(t, s.race(t, byLogout)())
 			s.wantEnded(t, s.race(t, byRevoke)())
 		}
@@ -183,14 +218,14 @@ func (f *policyFixture) endIsFinalAcrossFailover(t *testing.T) {
 	for _, s := range sites {
 		s.setPolicy(t)
 	}
-	for round := range harness.Pick(1, 20) {
-		finishWeb := f.site("web").logOutEverywhere(t)
+	for round := range harness.Pick(1, f.rounds) {
+		finishFirst := f.sites[0].logOutEverywhere(t)
 		var finish []func() *browser
 		for i, s := range sites {
 			finish = append(finish, s.race(t, []ending{byLogout, byRevoke}[(round+i)%2]))
 		}
 		f.failOver(t, func() {
-			finishWeb()
+			finishFirst()
 			for i, s := range sites {
 				s.wantEnded(t, finish[i]())
 			}
@@ -308,7 +343,8 @@ func (f *policyFixture) busySessionEndsAtMaxAge(t *testing.T) {
 	}
 	for i, b := range busy {
 		releases[i](b.site.lateStatus())
-		wantAnonymous(t, b.browser)
+		b.site.setPolicy(t, "MAXAGE", strconv.Itoa(maxAge))
+		b.site.wantEnded(t, b.browser)
 	}
 }
 

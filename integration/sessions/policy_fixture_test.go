@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/integration/sessions"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
@@ -27,13 +28,28 @@ var policyLibraries = []sessions.Library{
 	{Name: "flask", Program: "python/flask_login_app.py"},
 	{Name: "flask-renew", Program: "python/flask_login_app.py", Args: []string{"renew"}},
 	{Name: "scs", Program: "go/scs"},
+	{Name: "spring", Program: "go/springdefault", Args: []string{harness.RepoPath(springRecording)}},
+	{Name: "spring-noowner", Program: "go/springdefault", Args: []string{harness.RepoPath(springRecording)}},
 }
 
-// policyFixture is a stable cluster that is shared by all policyLibraries.
+// fullPolicyLibraries continues policyLibraries with the applications that only a full run tests.
+var fullPolicyLibraries = []sessions.Library{
+	{Name: "rails", Program: "ruby/rails_app.rb"},
+	{Name: "gitea", Program: gitea},
+	{Name: "fiber", Program: "go/fiber"},
+	{Name: "gorilla", Program: "go/redistore"},
+	{Name: "authelia", Program: "go/authelia"},
+}
+
+// anyStatus is the expected status of a held request whose outcome depends on the library.
+const anyStatus = 0
+
+// policyFixture is a stable cluster that is shared by several sites.
 type policyFixture struct {
 	*fixture
 
-	sites []*site
+	sites  []*site
+	rounds int // repetitions of each race in a full run
 }
 
 // site is an application together with its policy and the backend that its slow page calls.
@@ -46,11 +62,11 @@ type site struct {
 	held    chan chan struct{} // for each call to the backend, a channel to close to let it return
 }
 
-func newPolicyFixture(t *testing.T) *policyFixture {
+func newPolicyFixture(t *testing.T, libraries []sessions.Library) *policyFixture {
 	t.Helper()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-	f := &policyFixture{fixture: fixtureFor(t, c)}
-	for database, l := range policyLibraries {
+	f := &policyFixture{fixture: fixtureFor(t, c), rounds: 20}
+	for database, l := range libraries {
 		f.sites = append(f.sites, f.startSite(t, l, database))
 	}
 	return f
@@ -70,7 +86,11 @@ func (s *fixture) startSite(t *testing.T, l sessions.Library, database int, envi
 	t.Cleanup(backend.Close)
 	start := func() *application {
 		a := &application{Library: l, test: t, database: database}
-		s.start(t, a, append(environment, "WORK="+backend.URL)...)
+		if l.Program == gitea {
+			s.startGitea(t, a, backend.URL)
+		} else {
+			s.start(t, a, append(environment, "WORK="+backend.URL)...)
+		}
 		return a
 	}
 	a := start()
@@ -85,7 +105,13 @@ func (s *fixture) startSite(t *testing.T, l sessions.Library, database int, envi
 func documentedPolicy(t *testing.T, guide, name string) []string {
 	t.Helper()
 	start := "\nSESSION POLICY SET " + name + " "
-	return strings.Fields(start + harness.Between(t, harness.ReadRepoFile(t, guide), start, "\n"))
+	return splitCommand(start + harness.Between(t, harness.ReadRepoFile(t, guide), start, "\n"))
+}
+
+// splitCommand splits a command line as redis-cli does.
+func splitCommand(line string) []string {
+	args, _ := resp.SplitLine(strings.TrimSpace(line))
+	return args
 }
 
 func (f *policyFixture) site(name string) *site {
@@ -128,6 +154,15 @@ func (f *policyFixture) now(t *testing.T) int64 {
 	return unixMilli(harness.DoOnMaster(t, f.Cluster, "TIME"))
 }
 
+// waitOut waits until more than the given number of seconds has passed on the cluster clock.
+func waitOut(t *testing.T, seconds int64, now func(*testing.T) int64) {
+	t.Helper()
+	end := now(t) + seconds*1000 + expirySlack
+	testkit.Eventually(t, clusterTimeout, "the clock advances", func() error {
+		return testkit.Check(now(t) > end, "too early")
+	})
+}
+
 // unixMilli converts a reply to TIME.
 func unixMilli(r testkit.Reply) int64 { return r.Elems[0].Int()*1000 + r.Elems[1].Int()/1000 }
 
@@ -137,6 +172,7 @@ func (s *site) do(t *testing.T, args ...string) testkit.Reply {
 	return harness.PipelineOnMaster(t, s.cluster, []string{"SELECT", strconv.Itoa(s.database)}, args)[1]
 }
 
+func (s *site) isSpring() bool     { return s.Program == "go/springdefault" }
 func (s *site) hasOwner() bool     { return slices.Contains(s.policy, "OWNER") }
 func (s *site) hasTombstone() bool { return s.policy[slices.Index(s.policy, "TOMBSTONE")+1] != "0" }
 
@@ -176,12 +212,18 @@ func (s *site) revoke(t *testing.T, want int64, options ...string) {
 // function lets the request save the session, and fails unless the response has the given status.
 func (s *site) hold(t *testing.T, b *browser) (release func(want int)) {
 	t.Helper()
+	return s.holdPage(t, b, "/slow")
+}
+
+// holdPage is like hold, for any of the slow pages.
+func (s *site) holdPage(t *testing.T, b *browser, path string) (release func(want int)) {
+	t.Helper()
 	tab := &browser{app: s.slow, client: b.client}
 	var status int
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		status, _, err = tab.get(http.MethodPost, "/slow")
+		status, _, err = tab.get(http.MethodPost, path)
 		done <- err
 	}()
 	var resume chan struct{}
@@ -193,7 +235,7 @@ func (s *site) hold(t *testing.T, b *browser) (release func(want int)) {
 	return func(want int) {
 		t.Helper()
 		close(resume)
-		if err := <-done; err != nil || status != want {
+		if err := <-done; status == 0 || want != anyStatus && (err != nil || status != want) {
 			t.Fatalf("%s: held request: status %d, error %v; want status %d", s.Name, status, err, want)
 		}
 	}
@@ -217,10 +259,13 @@ func (s *site) threeBrowsers(t *testing.T) []*browser {
 // logIn logs in, checks that the session was stored, and returns b.
 func (b *browser) logIn(t *testing.T) *browser {
 	t.Helper()
-	b.must(t, http.MethodPost, "/login?password=secret&user="+b.user, http.StatusOK)
+	b.must(t, http.MethodPost, "/login"+b.credentials(), http.StatusOK)
 	wantLoggedIn(t, b)
 	return b
 }
+
+// credentials returns the query string for the login pages.
+func (b *browser) credentials() string { return "?password=secret&user=" + b.user }
 
 // clone returns a browser with a copy of b's cookies.
 func (b *browser) clone() *browser {

@@ -22,10 +22,10 @@ var libraries = []struct {
 	{"flask-pickle", "@pickle/_user_id", 1660},
 	{"flask-msgpack", "@msgpack/_user_id", 599},
 	{"warden", "@marshal/warden.user.user.key/0/0", 1257},
-	{"rails-small", "@marshal/value/warden.user.user.key/0/0", 1108},
-	{"rails-large", "@marshal/value/@zlib/@marshal/warden.user.user.key/0/0", 19182},
-	{"gitea", "@gob/uid", 556},
-	{"scs", "@gob/Values/userID", 723},
+	{"rails-small", "@marshal/value/warden.user.user.key/0/0", 602},
+	{"rails-large", "@marshal/value/@zlib/@marshal/warden.user.user.key/0/0", 13316},
+	{"gitea", "@gob/uid", 559},
+	{"scs", "@gob/Values/user", 525},
 	{"spring", "sessionAttr:SPRING_SECURITY_CONTEXT/@java/authentication/principal/username", 3265},
 }
 

@@ -49,14 +49,16 @@ function visit(req, res) {
   show(req, res);
 }
 
+// Waits for a slow backend, such as a payment provider.
+const slow = (req, res, next) => fetch(process.env.WORK).then(() => next(), next);
+
 app.post('/login', passport.authenticate('local'), show);
+app.post('/slow-login', slow, passport.authenticate('local'), show);
 app.use((req, res, next) => (req.isAuthenticated() ? next() : res.sendStatus(401)));
 app.get('/', show);
-app.post('/visit', visit);
-app.post('/slow', async (req, res) => {
-  await fetch(process.env.WORK); // a slow backend, such as a payment provider
-  visit(req, res);
-});
+app.post('/visit', express.json(), visit);
+app.post('/slow', slow, visit);
+app.post('/slow-renew', slow, (req, res, next) => req.login(req.user, next), show);
 app.post('/logout', (req, res, next) => req.logout((err) => (err ? next(err) : res.json({}))));
 
 if (require.main === module) app.listen(PORT, '127.0.0.1');

@@ -1,14 +1,14 @@
 'use strict';
 
 // Runs app.js against the cluster that "make up" starts, first without and then with a session
-// policy. This program plays the browsers, the application's slow backend and the operator. For
-// other ports, set SENTINELS to a comma-separated list of host:port addresses.
+// policy. This program plays the browsers, an attacker, the application's slow backend and the
+// operator. For other ports, set SENTINELS to a comma-separated list of host:port addresses.
 
 const { once } = require('node:events');
 const http = require('node:http');
 const { app, redis } = require('./app');
 
-const POLICY = 'SESSION POLICY SET web PREFIX sess: OWNER @json/passport/user TOMBSTONE 60 MAXAGE 43200';
+const POLICY = 'SESSION POLICY SET web PREFIX sess: OWNER @json/passport/user TOMBSTONE 3600 MAXAGE 43200';
 
 const site = http.createServer(app);
 const backend = http.createServer();
@@ -33,7 +33,7 @@ async function report(event, browsers) {
   for (const browser of browsers) {
     if (await request(browser, 'GET', '/')) names.push(browser.name);
   }
-  console.log(`  ${event.padEnd(48)}logged in: ${names.join(', ') || 'none'}`);
+  console.log(`  ${event.padEnd(45)}logged in: ${names.join(', ') || 'none'}`);
 }
 
 // Calls action while a request from the browser is waiting for the backend.
@@ -45,19 +45,44 @@ async function duringRequest(browser, action) {
   await page;
 }
 
-// Logs in from three browsers, logs out from the first, and returns the browsers.
+// Calls action while the application, having loaded the session, waits for the body of a POST.
+async function duringUpload(browser, action) {
+  const headers = { cookie: browser.cookie, 'content-type': 'application/json' };
+  const upload = http.request(`${url(site)}/visit`, { method: 'POST', headers });
+  upload.write('{');
+  const [received] = await once(site, 'request');
+  await once(received, 'resume');
+  await action();
+  upload.end('}');
+  const [response] = await once(upload, 'response');
+  await once(response.resume(), 'end');
+}
+
+// Logs in from two browsers, logs out from the first, and returns the browsers.
 async function logInAndOut() {
-  const browsers = ['laptop', 'phone', 'tablet'].map((name) => ({ name, cookie: '' }));
+  const browsers = ['laptop', 'phone'].map((name) => ({ name, cookie: '' }));
   await Promise.all(browsers.map(logIn));
-  await report('User 42 logs in from three browsers', browsers);
   await duringRequest(browsers[0], () => logOut(browsers[0]));
   await report('The laptop logs out during a slow request', browsers);
   return browsers;
 }
 
+// Adds an attacker with a copy of the phone's cookie, whose POST ends after the sessions have.
+async function attack(browsers, event, endSessions) {
+  const attacker = { ...browsers[1], name: 'attacker' };
+  browsers.push(attacker);
+  await duringUpload(attacker, async () => {
+    await report('A stolen cookie is used for a slow POST', browsers);
+    await endSessions();
+  });
+  await report(`${event}, then the POST ends`, browsers);
+}
+
 async function withoutPolicy() {
   console.log('Without a policy');
   const browsers = await logInAndOut();
+  const [laptop, phone] = browsers;
+  await attack(browsers, 'Every browser logs out', () => Promise.all([laptop, phone].map(logOut)));
   await Promise.all(browsers.map(logOut));
 }
 
@@ -66,10 +91,7 @@ async function withPolicy() {
   await command(POLICY);
   try {
     const browsers = await logInAndOut();
-    const sessions = await command('SESSION LIST web 42');
-    await report(`SESSION LIST web 42 shows ${sessions.length} sessions`, browsers);
-    await duringRequest(browsers[1], () => command('SESSION REVOKE web 42'));
-    await report('SESSION REVOKE web 42 during a slow request', browsers);
+    await attack(browsers, 'SESSION REVOKE web 42', () => command('SESSION REVOKE web 42'));
     await logIn(browsers[1]);
     await report('The phone logs in again', browsers);
     await logOut(browsers[1]);

@@ -54,16 +54,18 @@ function handleRequest(): void
 /** Returns the status and the body of a page. */
 function page(string $path): array
 {
-    if ($path === '/login') {
+    if (str_starts_with($path, '/slow')) {
+        work();
+    }
+    if ($path === '/login' || $path === '/slow-login') {
         session_regenerate_id(true);
         $_SESSION = ['user' => $_GET['user'], 'visits' => 0];
     } elseif (!isset($_SESSION['user'])) {
         return [401, (object) []];
-    } elseif ($path === '/visit') {
+    } elseif ($path === '/visit' || $path === '/slow') {
         $_SESSION['visits']++;
-    } elseif ($path === '/slow') {
-        work();
-        $_SESSION['visits']++;
+    } elseif ($path === '/slow-renew') {
+        session_regenerate_id(true);
     }
     $page = $_SESSION;
     if ($path === '/logout') {

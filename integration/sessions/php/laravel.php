@@ -91,14 +91,18 @@ $app['router']->post('/cache', function () {
 
 $app['router']->any('/{page?}', function (Request $request, string $page = '') {
     $session = $request->session();
-    if ($page === 'login') {
+    if (str_starts_with($page, 'slow')) {
+        work();
+    }
+    if ($page === 'login' || $page === 'slow-login') {
         auth()->loginUsingId($request->query('user'));
         sessionsOf(auth()->id())->put($session->getId(), true, (int) getenv('LIFETIME'));
     } elseif (auth()->guest() || !sessionsOf(auth()->id())->has($session->getId())) {
         $session->flush();
         return new JsonResponse([], 401);
-    } elseif ($page === 'slow') {
-        work();
+    } elseif ($page === 'slow-renew') {
+        $session->regenerate(true);
+        sessionsOf(auth()->id())->put($session->getId(), true, (int) getenv('LIFETIME'));
     }
     if ($page === 'visit' || $page === 'slow') {
         $session->increment('visits');

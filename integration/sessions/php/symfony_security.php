@@ -38,14 +38,17 @@ $request = Request::createFromGlobals();
 $request->setSession($session);
 $request->attributes->set('_controller', function () use ($request, $session, $users, $tokens, $events) {
     $path = $request->getPathInfo();
-    if ($path === '/login') {
+    if (str_starts_with($path, '/slow')) {
+        work();
+    }
+    if ($path === '/login' || $path === '/slow-login') {
         $user = $users->loadUserByIdentifier($request->query->get('user'));
         $authenticator = new JsonLoginAuthenticator(new HttpUtils(), $users);
         (new AuthenticatorManager([], $tokens, $events, 'main'))->authenticateUser($user, $authenticator, $request);
     } elseif (!$tokens->getToken()) {
         return new JsonResponse(null, 401);
-    } elseif ($path === '/slow') {
-        work();
+    } elseif ($path === '/slow-renew') {
+        $session->migrate(true);
     }
     if ($path === '/visit' || $path === '/slow') {
         $session->set('visits', $session->get('visits') + 1);

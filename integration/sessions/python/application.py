@@ -63,7 +63,9 @@ def client():
 def handle_page(path, user, session, renew, end):
     """Returns the status and body of a page. session is a dictionary that the caller saves
     afterward. renew assigns a new session ID, and end deletes the session."""
-    if path == "/login":
+    if path == "/slow-login":
+        work()
+    if path in ("/login", "/slow-login"):
         renew()
         session["user"], session["visits"] = user, 0
     elif "user" not in session:

@@ -11,7 +11,7 @@ from django.core.wsgi import get_wsgi_application
 from django.http import JsonResponse
 from django.urls import path
 
-from application import LIFETIME, handle_page, serve
+from application import LIFETIME, handle_page, serve, work
 from django_cache import CACHE
 
 settings.configure(
@@ -66,6 +66,9 @@ def page(request, name=""):
             SessionStore(key.decode()).delete()
         redis.delete(sessions_of(request.user))
         return JsonResponse({})
+    if name == "slow-renew" and request.user.is_authenticated:
+        work()
+        session.cycle_key()
     status, body = handle_page("/" + name, request.GET.get("user"), session, log_in, log_out)
     return JsonResponse(body, status=status)
 

@@ -22,10 +22,17 @@ Session(app)
 LoginManager(app).user_loader(User)
 
 
-@app.post("/login")
-def login():
+def renew():
     if "renew" in sys.argv:
         session.sid = str(uuid.uuid4())
+
+
+@app.post("/login")
+@app.post("/slow-login")
+def login():
+    if request.path == "/slow-login":
+        work()
+    renew()
     login_user(User(request.args["user"]))
     return page()
 
@@ -34,8 +41,10 @@ def login():
 @app.post("/<name>")
 @login_required
 def page(name=""):
-    if name == "slow":
+    if name in ("slow", "slow-renew"):
         work()
+    if name == "slow-renew":
+        renew()
     if name in ("visit", "slow"):
         session["visits"] = session.get("visits", 0) + 1
     body = {"user": current_user.id, "visits": session.get("visits")}

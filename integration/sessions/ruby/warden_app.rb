@@ -3,17 +3,16 @@
 # A Rack application with redis-rack and Warden.
 
 require_relative "application"
-require "net/http"
 require "redis-rack"
 require "warden"
 
 pages = lambda do |env|
   request = Rack::Request.new(env)
   warden = env["warden"]
-  warden.set_user(Integer(request.params["user"])) if request.path == "/login"
-  warden.authenticate!
-
-  Net::HTTP.get(URI(ENV.fetch("WORK"))) if request.path == "/slow"
+  warden.authenticate! unless request.path.end_with?("login")
+  work if request.path.start_with?("/slow")
+  warden.set_user(Integer(request.params["user"])) if request.path.end_with?("login")
+  request.session_options[:renew] = true if request.path == "/slow-renew"
   request.session["visits"] = request.session["visits"].to_i + 1 if %w[/visit /slow].include?(request.path)
   body = JSON.generate(user: warden.user.to_s, visits: request.session["visits"])
   warden.logout if request.path == "/logout"

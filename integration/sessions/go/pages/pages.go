@@ -82,21 +82,20 @@ func Respond(path, user string, s Session) (status int, body any) {
 }
 
 func visit(path, user string, s Session) (Visitor, error) {
-	if path == "/login" {
-		v := Visitor{User: user}
-		return v, s.Begin(v)
+	v, err := Visitor{User: user}, error(nil)
+	if !strings.HasSuffix(path, "login") {
+		v, err = s.Load()
 	}
-	v, err := s.Load()
+	if err == nil && v.User != "" && strings.HasPrefix(path, "/slow") {
+		err = Work(context.Background())
+	}
 	if err != nil || v.User == "" {
 		return v, err
 	}
 	switch path {
-	case "/slow":
-		if err := Work(context.Background()); err != nil {
-			return v, err
-		}
-		fallthrough
-	case "/visit":
+	case "/login", "/slow-login", "/slow-renew":
+		err = s.Begin(v)
+	case "/visit", "/slow":
 		v.Visits++
 		err = s.Save(v)
 	case "/logout":
@@ -108,7 +107,8 @@ func visit(path, user string, s Session) (Visitor, error) {
 // Handler returns a handler that serves the session pages, calling open for each request's session.
 func Handler(open func(w http.ResponseWriter, r *http.Request) Session) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		status, body := Respond(r.URL.Path, r.URL.Query().Get("user"), open(w, r))
+		s := open(w, r)
+		status, body := Respond(r.URL.Path, r.URL.Query().Get("user"), s)
 		w.WriteHeader(status)
 		if err := json.NewEncoder(w).Encode(body); err != nil {
 			fmt.Fprintln(os.Stderr, err)
