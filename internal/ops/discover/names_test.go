@@ -77,7 +77,7 @@ func TestTokensAreNotWords(t *testing.T) {
 			}
 		}
 	}
-	for _, name := range strings.Fields("_sf2_attributes sessionAttr:SPRING_SECURITY_CONTEXT warden.user.user.key authenticatedUserID userID Values 0") {
+	for name := range strings.FieldsSeq("_sf2_attributes sessionAttr:SPRING_SECURITY_CONTEXT warden.user.user.key authenticatedUserID userID Values 0") {
 		if !isWords(name) {
 			t.Errorf("%q does not count as words", name)
 		}
