@@ -58,7 +58,7 @@ func sampleDiscovery(t *testing.T) string {
 	return harness.Between(t, harness.ReadRepoFile(t, policyGuide), "Keys searched:", "```")
 }
 
-// One login is enough to discover the prefix and the paths of each policy in the guide.
+// One login is enough to discover each policy in the guide that has an OWNER.
 func (f *policyFixture) discoverFindsDocumentedPolicy(t *testing.T) {
 	f.reset(t)
 	for _, s := range f.where((*site).hasOwner) {
@@ -67,7 +67,11 @@ func (f *policyFixture) discoverFindsDocumentedPolicy(t *testing.T) {
 		if s.Name == "web" && !strings.Contains(sampleDiscovery(t), strings.Join(got, " ")+"\n") {
 			t.Errorf("the guide's sample output lacks %q", got)
 		}
-		for _, option := range []string{"PREFIX", "OWNER"} {
+		options := []string{"PREFIX", "IDLENGTH", "OWNER", "TOMBSTONE"}
+		if s.Name == "flask-renew" { // its sessions do not show that it changes the ID at login
+			options = options[:3]
+		}
+		for _, option := range options {
 			if !slices.Equal(optionValues(got, option), optionValues(s.policy, option)) {
 				t.Errorf("%s: discovered %q, want the %s of %q", s.Name, got, option, s.policy)
 			}
