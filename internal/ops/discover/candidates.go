@@ -35,15 +35,15 @@ type lead struct {
 	input     bool // its names suggest a visitor's input
 	score     int  // how likely the names make it
 
-	evidence
+	sample evidence
 }
 
 // evidence is what a path finds in the sample, which is the same for all leads of a group.
 type evidence struct {
-	sampled, owned int
-	ownedKeys      *big.Int        // bit i is set if key i has an owner
-	owners         map[uint64]bool // hashes
-	idLengths      map[int]bool    // of the keys with an owner
+	keys, owned int
+	ownedKeys   *big.Int        // bit i is set if key i has an owner
+	owners      map[uint64]bool // hashes
+	idLengths   map[int]bool    // of the keys with an owner
 }
 
 func newEvidence() evidence {
@@ -52,13 +52,13 @@ func newEvidence() evidence {
 
 // observe adds e to the sample.
 func (l *lead) observe(e entry) {
-	l.sampled++
+	l.sample.keys++
 	for _, path := range l.paths {
 		if r := e.read(path); r.Kind == ownerpath.Owned {
-			l.owned++
-			l.ownedKeys.SetBit(l.ownedKeys, l.sampled, 1)
-			l.owners[maphash.Bytes(ownerSeed, r.Owner)] = true
-			l.idLengths[len(e.key)-len(l.prefix)] = true
+			l.sample.owned++
+			l.sample.ownedKeys.SetBit(l.sample.ownedKeys, l.sample.keys, 1)
+			l.sample.owners[maphash.Bytes(ownerSeed, r.Owner)] = true
+			l.sample.idLengths[len(e.key)-len(l.prefix)] = true
 			return
 		}
 	}
@@ -68,8 +68,8 @@ func (l *lead) observe(e entry) {
 func compareLeads(a, b *lead) int {
 	return cmp.Or(
 		cmp.Compare(b.score, a.score),
-		cmp.Compare(len(b.owners), len(a.owners)),
-		cmp.Compare(b.owned*a.sampled, a.owned*b.sampled),
+		cmp.Compare(len(b.sample.owners), len(a.sample.owners)),
+		cmp.Compare(b.sample.owned*a.sample.keys, a.sample.owned*b.sample.keys),
 		cmp.Compare(len(a.path), len(b.path)),
 		cmp.Compare(a.path, b.path), cmp.Compare(a.db, b.db), cmp.Compare(a.prefix, b.prefix))
 }
@@ -87,7 +87,7 @@ func (d *discovery) candidates() (list []*candidate) {
 	for _, l := range slices.SortedFunc(maps.Values(d.leads), compareLeads) {
 		i := slices.IndexFunc(list, func(c *candidate) bool { return c.accepts(l) })
 		switch {
-		case l.owned == 0:
+		case l.sample.owned == 0:
 		case !l.printable():
 			d.report.hidden++
 		case i >= 0:
@@ -111,20 +111,20 @@ func (d *discovery) candidates() (list []*candidate) {
 // accepts reports whether l finds the owners of other sessions of the same application. Finding
 // them in other keys is not enough: so do a form field in a visitor's session and a cache entry.
 func (c *candidate) accepts(l *lead) bool {
-	if l.keyGroup != c.keyGroup || len(c.paths)+len(l.paths) > session.MaxOwnerPaths || new(big.Int).And(l.ownedKeys, c.ownedKeys).Sign() != 0 {
+	if l.keyGroup != c.keyGroup || len(c.paths)+len(l.paths) > session.MaxOwnerPaths || new(big.Int).And(l.sample.ownedKeys, c.sample.ownedKeys).Sign() != 0 {
 		return false
 	}
-	sameIDs := slices.ContainsFunc(slices.Collect(maps.Keys(l.idLengths)), func(n int) bool { return c.idLengths[n] })
+	sameIDs := slices.ContainsFunc(slices.Collect(maps.Keys(l.sample.idLengths)), func(n int) bool { return c.sample.idLengths[n] })
 	sameRole := l.namesUser && c.namesUser && l.library == c.library && !l.input && !c.input
 	return sameIDs && (sameRole || members(l.path) == members(c.path))
 }
 
 func (c *candidate) merge(l *lead) {
 	c.merged, c.paths, c.witness = true, append(c.paths, l.paths...), cmp.Or(c.witness, l.witness)
-	c.owned += l.owned
-	c.ownedKeys.Or(c.ownedKeys, l.ownedKeys)
-	maps.Copy(c.owners, l.owners)
-	maps.Copy(c.idLengths, l.idLengths)
+	c.sample.owned += l.sample.owned
+	c.sample.ownedKeys.Or(c.sample.ownedKeys, l.sample.ownedKeys)
+	maps.Copy(c.sample.owners, l.sample.owners)
+	maps.Copy(c.sample.idLengths, l.sample.idLengths)
 }
 
 // members returns path without its formats.
@@ -148,14 +148,14 @@ func (c *candidate) scope() []string {
 // sessions without a trace, whereas omitting it only leaves other keys unreadable.
 func (c *candidate) dryRun(ctx context.Context, s server) (err error) {
 	length := 0
-	if lengths := slices.Collect(maps.Keys(c.idLengths)); len(lengths) == 1 {
+	if lengths := slices.Collect(maps.Keys(c.sample.idLengths)); len(lengths) == 1 {
 		length = lengths[0]
 	}
 	if length > 0 && length == c.library.idLength {
 		c.idLength = length
 	}
 	c.counts, err = s.dryRun(ctx, c.db, c.scope())
-	if err != nil || c.idLength > 0 || length == 0 || c.owned < minSameLength || c.counts.unreadable == 0 {
+	if err != nil || c.idLength > 0 || length == 0 || c.sample.owned < minSameLength || c.counts.unreadable == 0 {
 		return err
 	}
 	narrow := *c

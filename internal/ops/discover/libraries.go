@@ -66,7 +66,7 @@ var (
 )
 
 func newLead(id leadID) *lead {
-	l := &lead{leadID: id, library: libraryOf(id), evidence: newEvidence()}
+	l := &lead{leadID: id, library: libraryOf(id), sample: newEvidence()}
 	l.namesUser = l.library != unknownLibrary || userPath.MatchString(id.path)
 	l.input = inputPath.MatchString(camelCase.ReplaceAllString(id.path, "${1}_$2"))
 	for _, sign := range []struct {

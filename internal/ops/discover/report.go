@@ -90,7 +90,7 @@ func (c *candidate) write(b *strings.Builder, rank int) {
 	fmt.Fprintf(b, "\n%d. %s\n\n   SELECT %d\n   %s\n\n", rank, title, c.db, redisconf.Join(command...))
 	fmt.Fprintf(b, "   Dry run: keys %d, owned %d, anonymous %d, unreadable %d\n", c.counts.keys, c.counts.owned, c.counts.anonymous, c.counts.unreadable)
 	if c.paths != nil {
-		fmt.Fprintf(b, "   Sample: keys %d, distinct owners %d\n", c.sampled, len(c.owners))
+		fmt.Fprintf(b, "   Sample: keys %d, distinct owners %d\n", c.sample.keys, len(c.sample.owners))
 	}
 	for _, note := range []struct {
 		applies bool
