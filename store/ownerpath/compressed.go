@@ -6,10 +6,10 @@ import (
 )
 
 // decompress returns the contents of the zlib or gzip data at the cursor, in buf if they fit.
-// Nothing may follow the checksum, not even a second gzip member.
+// Nothing may follow the checksum, not even a second gzip member. A Rails entry is never empty.
 func decompress(c *cursor, buf []byte, f format) []byte {
 	var intact bool
-	if f == formatZlib {
+	if f != formatGzip {
 		zlibHeader(c)
 		buf = inflate(c, buf)
 		intact = !c.failed && c.bigEndian(4) == uint64(adler32.Checksum(buf))
@@ -18,7 +18,7 @@ func decompress(c *cursor, buf []byte, f format) []byte {
 		buf = inflate(c, buf)
 		intact = c.littleEndian(4) == uint64(gzipChecksum(c, buf)) && c.littleEndian(4) == uint64(len(buf))
 	}
-	if !intact || c.remaining() > 0 {
+	if !intact || c.remaining() > 0 || f == formatRails && len(buf) == 0 {
 		c.fail()
 	}
 	return buf

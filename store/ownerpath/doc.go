@@ -1,9 +1,10 @@
 // Package ownerpath extracts the owner of a session from its serialized value. It knows nothing
 // about keys or policies.
 //
-// A path such as @json/passport/user is a list of steps. A format step opens a string; @zlib and
-// @gzip yield another string. Any other step selects a member by its string, symbol or integer key,
-// by its index, or by the bare name of a field, property, attribute or instance variable.
+// A path such as @json/passport/user is a list of steps. A format step opens a string; @zlib,
+// @gzip and @rails yield another string. Any other step selects a member by its string, symbol or
+// integer key, by its index, or by the bare name of a field, property, attribute or instance
+// variable.
 //
 // # Results
 //

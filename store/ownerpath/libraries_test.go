@@ -8,6 +8,13 @@ import (
 	"github.com/holdfast/holdfast/store/ownerpath"
 )
 
+// The paths for Rails' cache formats 7.0 and 7.1. Their sessions were written by the CacheStore of
+// Rails 7.2.3. The large ones are compressed, and the versioned ones also have an expiration time.
+const (
+	rails70Path = "@rails/@marshal/0/warden.user.user.key/0/0"
+	rails71Path = "@rails/@marshal/warden.user.user.key/0/0"
+)
+
 // libraries lists the sessions in testdata/sessions, all of which belong to user 42. The work is
 // pinned because replicas must agree on it.
 var libraries = []struct {
@@ -24,6 +31,14 @@ var libraries = []struct {
 	{"warden", "@marshal/warden.user.user.key/0/0", 1257},
 	{"rails-small", "@marshal/value/warden.user.user.key/0/0", 602},
 	{"rails-large", "@marshal/value/@zlib/@marshal/warden.user.user.key/0/0", 13316},
+	{"rails70-small", rails70Path, 416},
+	{"rails70-small-versioned", rails70Path, 445},
+	{"rails70-large", rails70Path, 19552},
+	{"rails70-large-versioned", rails70Path, 19861},
+	{"rails71-small", rails71Path, 398},
+	{"rails71-small-versioned", rails71Path, 398},
+	{"rails71-large", rails71Path, 19534},
+	{"rails71-large-versioned", rails71Path, 19534},
 	{"gitea", "@gob/uid", 559},
 	{"scs", "@gob/Values/user", 525},
 	{"spring", "sessionAttr:SPRING_SECURITY_CONTEXT/@java/authentication/principal/username", 3265},
@@ -56,6 +71,20 @@ func TestTruncationNeverChangesOwner(t *testing.T) {
 		for n := range len(value) {
 			if got := read(t, l.path, value[:n]); got[0] == '=' && got != "=42" {
 				t.Errorf("%s cut at %d: got %q", l.name, n, got)
+			}
+		}
+	}
+}
+
+// A session that is cut anywhere up to its payload must not pass for an anonymous one.
+func TestTruncatedRailsHeaderIsUnreadable(t *testing.T) {
+	for name, header := range map[string]int{
+		"rails70-small": 1, "rails70-large": 1, "rails71-small": 15, "rails71-small-versioned": 17, "rails71-large-versioned": 17,
+	} {
+		value := string(librarySession(t, name))
+		for n := 1; n <= header; n++ {
+			if got := read(t, "@rails", value[:n]); got != unreadable {
+				t.Errorf("%s cut at %d: got %q", name, n, got)
 			}
 		}
 	}

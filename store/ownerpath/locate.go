@@ -114,7 +114,7 @@ func (s *locator) visit(p place) {
 		s.Decoded = s.Decoded || !p.isFormat
 		s.text(new(p), bytes.Clone(r.Owner))
 	case Unreadable: // possibly a container
-		if p.layer.format.compressed() {
+		if p.layer.format.wrapper() {
 			return
 		}
 		s.offered = nil

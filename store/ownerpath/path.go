@@ -28,14 +28,16 @@ const (
 	formatJava
 	formatZlib
 	formatGzip
+	formatRails
 )
 
 var formatNames = []string{
 	"@json", "@php", "@phpsession", "@pickle", "@msgpack", "@marshal", "@gob", "@java", "@zlib", "@gzip",
+	"@rails",
 }
 
-// compressed reports whether f yields a string instead of members.
-func (f format) compressed() bool { return f == formatZlib || f == formatGzip }
+// wrapper reports whether f yields a string instead of members.
+func (f format) wrapper() bool { return f == formatZlib || f == formatGzip || f == formatRails }
 
 // A Path locates the owner in a serialized value. It is immutable and safe for concurrent use.
 type Path struct {
@@ -93,8 +95,8 @@ func (p *Path) add(part string) error {
 		return err
 	case len(p.layers) > 0:
 		last := &p.layers[len(p.layers)-1]
-		if last.format.compressed() {
-			return fmt.Errorf("member %q follows %s; add the format of the decompressed data, such as @json", name, formatNames[last.format])
+		if last.format.wrapper() {
+			return fmt.Errorf("member %q follows %s; add the format of its contents, such as @json", name, formatNames[last.format])
 		}
 		last.steps = append(last.steps, step{name: name, number: parseNumber(name)})
 	case p.field == nil:

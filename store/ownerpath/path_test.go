@@ -37,6 +37,7 @@ func TestParseExplainsErrors(t *testing.T) {
 		"@yaml/a":                          `unknown format "@yaml"; use one of @json, @php,`,
 		"passport/user":                    `member "user" follows hash field "passport" without a format`,
 		"@zlib/a":                          `member "a" follows @zlib`,
+		"@rails/a":                         `member "a" follows @rails`,
 		"@json/a~":                         "invalid escape",
 		"@json/~~0":                        "invalid escape",
 		strings.Repeat("a", 513):           "longer than 512 bytes",

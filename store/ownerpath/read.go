@@ -47,7 +47,11 @@ func (c *cursor) follow(buf []byte, layers []layer) Result {
 			break
 		}
 		c.data, c.pos = c.data[t.from:t.to], 0
-		if l.format.compressed() {
+		if l.format == formatRails && !railsHeader(c) {
+			t = c.take(text, c.remaining())
+			continue
+		}
+		if l.format.wrapper() {
 			return followCompressed(*c, buf, layers[i:])
 		}
 		if t = c.find(l); t.kind == jsonText || t.kind == javaText {

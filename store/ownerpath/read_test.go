@@ -11,6 +11,10 @@ const (
 	typicalLimit = 100 << 20
 	anonymous    = "anonymous"
 	unreadable   = "unreadable"
+
+	// What follows the type in Rails' cache format 7.1: no expiration time, and no version.
+	railsForever = "\x00\x00\x00\x00\x00\x00\xf0\xbf"
+	railsBare    = railsForever + "\xff\xff\xff\xff"
 )
 
 // outcome returns anonymous, unreadable, or "=" and the owner.
@@ -134,6 +138,28 @@ var examples = []struct{ path, value, want string }{
 	{"@java/0/a", javaPair + javaObject + "pxp", anonymous},
 	{"@java/0/b", javaPair + javaObject + "pxp", unreadable},
 	{"@java/1", javaPair + "sr\x00\x01A" + javaVersion + "\x04\x00\x00xpx" + javaFive, unreadable},
+
+	{"@rails/@marshal/0/u", "\x00\x04\b[\x06{\x00", anonymous},
+	{"@rails/@marshal/u", "\x00\x04\b[\x06{\x00", unreadable},
+	{"@rails/@marshal/u", "\x00\x11\x01" + railsBare + "\x04\b{\x00", anonymous},
+	{"@rails", "\x00\x11\x01" + railsBare + "42", "=42"},
+	{"@rails", "\x00\x11\x01" + railsForever + "\x00\x00\x00\x0042", "=42"},
+	{"@rails", "\x00\x11\x01" + railsForever + "\x03\x00\x00\x0042", unreadable},
+	{"@rails", "\x00\x11\x01" + railsForever + "\xff\xff\xff\x7f42", unreadable},
+	{"@rails", "\x00\x11\x01" + railsForever + "\xfe\xff\xff\xff42", unreadable},
+	{"@rails", "\x00\x11\x00" + railsBare + "42", unreadable},
+	{"@rails", "\x00\x11\x02" + railsBare + "42", unreadable},
+	{"@rails", "\x00\x11\x03" + railsBare + "42", unreadable},
+	{"@rails", "\x00\x11\x04" + railsBare + "42", unreadable},
+	{"@rails", "\x00\x11\x41" + railsBare + "42", unreadable},
+	{"@rails", "\x00\x11\x81" + railsBare + "42", unreadable},
+	{"@rails", "\x00\x11\x81" + railsBare + compress("@zlib", 1, "42"), "=42"},
+	{"@rails", "\x00\x11\x82" + railsBare + compress("@zlib", 1, "42"), unreadable},
+	{"@rails", "\x00\x12\x01" + railsBare + "42", unreadable},
+	{"@rails", "\x01" + compress("@zlib", 1, "42") + "x", unreadable},
+	{"@rails", "\x01" + compress("@zlib", 1, ""), unreadable},
+	{"@rails", "\x02\x04\bi/", unreadable},
+	{"@rails", "\x04\bi/", unreadable},
 }
 
 func TestReadClassifiesValues(t *testing.T) {

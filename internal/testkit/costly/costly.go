@@ -35,6 +35,8 @@ func Sessions(work int) []Session {
 	return []Session{
 		{"zlib-bomb", "@zlib/@json/u", bomb},
 		{"gzip-bomb", "@gzip/@json/u", compress(gzip.NewWriter, spaces)},
+		{"rails70-bomb", "@rails/@marshal/0/u", "\x01" + bomb},
+		{"rails71-bomb", "@rails/@marshal/u", "\x00\x11\x81" + strings.Repeat("\x00", 12) + bomb},
 		{"nested-bombs", "@zlib/@gzip/@zlib/@json/u", compress(zlib.NewWriter, compress(gzip.NewWriter, bomb))},
 		{"zlib-tables", "@zlib", "\x78\x9c" + strings.Repeat(emptyTables, work/4000+1)},
 		{"zlib-blocks", "@zlib/@zlib", compress(zlib.NewWriter, "\x78\x9c"+strings.Repeat(emptyBlocks, work/128))},
