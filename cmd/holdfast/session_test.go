@@ -243,3 +243,25 @@ func TestDiscoverCoversBothRailsSizes(t *testing.T) {
 		wantText(t, output, "anonymous 0, unreadable 0")
 	}
 }
+
+// The policy covers the cache formats 7.0 and 7.1, whichever exist so far, and precedes other paths.
+func TestDiscoverCoversRailsCacheFormats(t *testing.T) {
+	const want = "PREFIX _session_id: OWNER @rails/@marshal/warden.user.user.key/0/0 " +
+		"OWNER @rails/@marshal/0/warden.user.user.key/0/0 TOMBSTONE 86400"
+	k := newKeyspace(t)
+	for _, names := range []string{
+		"70-small", "70-large-versioned", "71-small-versioned", "71-large", "70-large 71-small",
+	} {
+		k.do("FLUSHDB")
+		k.add("sess:", `{"uid":42}`, `{"uid":7}`)
+		for name := range strings.FieldsSeq(names) {
+			k.add("_session_id:2::", recordedSession(t, "rails"+name))
+		}
+		output := k.expect(want, "PREFIX sess: OWNER @json/uid TOMBSTONE 86400")
+		n := len(strings.Fields(names))
+		wantText(t, output, "Rails with Devise", fmt.Sprintf("keys %d, owned %[1]d,", n))
+	}
+	k.add("_session_id:2::", recordedSession(t, "rails-small"))
+	output, _ := k.discover(exitOK)
+	wantText(t, output, "keys 3, owned 3,")
+}

@@ -2,6 +2,7 @@ package discover
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -27,7 +28,7 @@ var libraries = []*library{
 	{"Symfony", regexp.MustCompile(`\|@phpsession/_sf2_attributes/_security_\w+/@php/`), unboundedRequests, 0},
 	{"Django", regexp.MustCompile(`\|@\w+/_auth_user_id$`), unboundedRequests, 0},
 	{"Flask-Login", regexp.MustCompile(`\|@(pickle|msgpack)/_user_id$`), 0, 0},
-	{"Rails with Devise", regexp.MustCompile(`\|@marshal/value/warden\.user\.\w+\.key(/|$)`), unboundedRequests, 0},
+	{"Rails with Devise", regexp.MustCompile(`\|(@marshal/value|@rails/@marshal)/warden\.user\.\w+\.key(/|$)`), unboundedRequests, 0},
 	{"Rack with Warden", regexp.MustCompile(`\|@\w+/warden\.user\.\w+\.key(/|$)`), unboundedRequests, 0},
 	{"gorilla/sessions", regexp.MustCompile(`^session_\|@gob/(?i:user_?(id|name)?|uid)$`), 0, 0},
 	{"Gitea", regexp.MustCompile(`\|@gob/(uid|uname)$`), unboundedRequests, 16},
@@ -44,14 +45,23 @@ func libraryOf(id leadID) *library {
 	return unknownLibrary
 }
 
+// railsForms lists the pairs of ways to reach the value of an entry in Rails' cache store. A policy
+// needs both even if all current sessions have the same form.
+var railsForms = [][2]string{
+	// Format 6.1 compresses a value once it reaches 1 KiB, which a visitor can bring about.
+	{"@marshal/value/", "@marshal/value/@zlib/@marshal/"},
+	// Formats 7.1 and 7.0 coexist after an upgrade, and the path for 7.0 takes a session in format
+	// 7.1 for an anonymous one.
+	{"@rails/@marshal/", "@rails/@marshal/0/"},
+}
+
 // railsPaths returns path, or both of its forms if it leads into an entry of Rails' cache store.
-// Rails compresses an entry once it reaches 1 KiB, which a visitor can bring about, so a policy
-// needs both forms even if all current sessions have the same one.
 func railsPaths(path string) []string {
-	const small, large = "@marshal/value/", "@marshal/value/@zlib/@marshal/"
-	for _, start := range []string{large, small} {
-		if rest, ok := strings.CutPrefix(path, start); ok {
-			return []string{small + rest, large + rest}
+	for _, forms := range railsForms {
+		for _, start := range slices.Backward(forms[:]) { // the longer one first
+			if rest, ok := strings.CutPrefix(path, start); ok {
+				return []string{forms[0] + rest, forms[1] + rest}
+			}
 		}
 	}
 	return []string{path}
