@@ -61,17 +61,19 @@ type conn struct {
 // newLoad builds the requests and connects to addr, using TLS if tlsConfig is not nil.
 func newLoad(addr string, tlsConfig *tls.Config, o op, c cell, opts options) (*load, error) {
 	l := &load{
-		batches: buildBatches(o, c.pipeline, opts), replies: c.pipeline, commands: c.pipeline,
+		replies: c.pipeline, commands: c.pipeline,
 		buf: make([]byte, readBytes), hist: hdrhistogram.New(1, time.Minute.Microseconds(), 3),
 	}
+	if value := strings.Repeat("v", opts.size); o.pair == nil {
+		l.batches = buildBatches(o, c.pipeline, opts)
+	} else {
+		l.replies *= 2
+		l.generate(func(b []byte) []byte { return o.pair(b, value) })
+	}
 	if o.newKeys {
-		l.fresh = func(conn *conn) []byte {
-			b := conn.batch[:0]
-			for range c.pipeline {
-				b = o.build(b, keyName(opts.keys+rand.IntN(1<<40)), "") //nolint:gosec // not security-sensitive
-			}
-			return b
-		}
+		l.generate(func(b []byte) []byte {
+			return o.build(b, keyName(opts.keys+rand.IntN(1<<40)), "") //nolint:gosec // not security-sensitive
+		})
 	}
 	if o.acknowledge != nil {
 		l.consume(o, c.pipeline, strings.Repeat("v", opts.size))
@@ -101,6 +103,17 @@ func newLoad(addr string, tlsConfig *tls.Config, o op, c cell, opts options) (*l
 		}
 	}
 	return l, nil
+}
+
+// generate makes l build each batch when it is sent, by calling add once for each command.
+func (l *load) generate(add func(b []byte) []byte) {
+	l.fresh = func(c *conn) []byte {
+		b := c.batch[:0]
+		for range l.commands {
+			b = add(b)
+		}
+		return b
+	}
 }
 
 // buildBatches encodes pipelines with random keys. The seed is fixed so that every system receives
@@ -257,11 +270,11 @@ func (l *load) serve(i int, events uint32, now time.Duration) error {
 
 func (l *load) sendNext(i int, now time.Duration) error {
 	c := l.conns[i]
-	c.out, c.sent = l.batches[c.next], now
-	c.next = (c.next + 1) % len(l.batches)
-	if l.fresh != nil {
+	if c.sent = now; l.fresh != nil {
 		c.batch = l.fresh(c)
 		c.out = c.batch
+	} else {
+		c.out, c.next = l.batches[c.next], (c.next+1)%len(l.batches)
 	}
 	return l.flush(i)
 }

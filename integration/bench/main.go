@@ -4,9 +4,9 @@
 // redis-server or valkey-server on the PATH.
 //
 // Each section of docs/performance.md has a subcommand that measures it and prints its tables:
-// throughput, latency, memory, connections, streams, failover, partition, expiry and churn. Several
-// can be joined with commas, and "all" stands for all but churn. With -save, the results replace
-// those in docs/benchmarks, and the tables and charts of the documentation are regenerated:
+// throughput, latency, memory, connections, streams, policies, failover, partition, expiry and
+// churn. Several can be joined with commas, and "all" stands for all but churn. With -save, the
+// results replace those in docs/benchmarks, and the documentation is regenerated:
 //
 //	go run ./integration/bench memory,expiry -binary bin/holdfast
 //	go run ./integration/bench all -save

@@ -45,7 +45,7 @@ func fill(sys system, opts options) error {
 		var batch [][]string
 		zadd, sadd := []string{"ZADD", largeSortedSet}, []string{"SADD", largeSet}
 		for i := first; i < min(first+batchSize, opts.keys); i++ {
-			batch = append(batch, []string{"SET", keyName(i), value})
+			batch = append(batch, opts.fillCommand(keyName(i), value))
 			if hashes {
 				batch = append(batch, hashCommand("hash:"+keyName(i), value))
 			}
@@ -65,6 +65,13 @@ func fill(sys system, opts options) error {
 		err = errors.Join(err, s.fill(client, value))
 	}
 	return err
+}
+
+func (o options) fillCommand(key, value string) []string {
+	if o.measures(newSession) {
+		return saveCommand(key, value)
+	}
+	return []string{"SET", key, value}
 }
 
 // measures reports whether any cell has the named command.

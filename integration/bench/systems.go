@@ -23,6 +23,7 @@ const (
 	holdfast    = "holdfast"
 	leased      = "holdfast-lease" // this and the following systems run only if listed in -systems
 	withStandby = "holdfast-standby"
+	withPolicy  = "holdfast-policy" // only in the policies section
 	redisTLS    = "redis-tls"
 	holdfastTLS = "holdfast-tls"
 	baseline    = "holdfast-before" // only with -against
@@ -92,6 +93,9 @@ type op struct {
 	minPipeline int
 	// newKeys makes every command use a key that was not used before, and an empty value.
 	newKeys bool
+	// pair, if not nil, replaces build. It appends two commands that count as one, and is called
+	// anew for every request.
+	pair func(b []byte, value string) []byte
 	// acknowledge, if not nil, appends the XACK for an entry; see load.consume.
 	acknowledge func(b []byte, id string) []byte
 }
@@ -170,9 +174,16 @@ func start(h *host, name string, opts options) system {
 	for _, s := range opts.streams {
 		all = append(all, s.ops()...)
 	}
+	if opts.measures(newSession) {
+		all = policyOps(opts.keys)
+	}
 	switch name {
 	case holdfast:
 		return startHoldfast(h, opts, name, all)
+	case withPolicy:
+		sys := startHoldfast(h, opts, name, all)
+		sys.check = setPolicy(h, sys.addr)
+		return sys
 	case withStandby:
 		sys := startHoldfast(h, opts, name, all)
 		sys.check = attachStandby(h, opts, sys.addr)

@@ -56,6 +56,8 @@ func label(name string) string {
 		return page.Holdfast
 	case withStandby:
 		return page.Holdfast + page.WithStandby
+	case withPolicy:
+		return page.Holdfast + page.WithPolicy
 	case always:
 		return redisOf(name).String() + page.Always
 	case wait:

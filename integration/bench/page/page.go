@@ -59,7 +59,7 @@ func (r Results) generate() output {
 	for name, add := range map[string]func(output, Run){
 		"throughput": r.throughput, "latency": r.latency, "memory": r.memory, "connections": r.connections,
 		"failover": r.failover, "partition": r.partition, "expiry": r.expiry, "churn": r.churn,
-		"streams": r.streams,
+		"streams": r.streams, "policies": r.policies,
 	} {
 		if run, ok := r.Runs[name]; ok {
 			add(o, run)

@@ -4,6 +4,7 @@ package page
 const (
 	Holdfast     = "Holdfast"
 	WithStandby  = " with a standby"
+	WithPolicy   = " with a policy"
 	WithSentinel = " + Sentinel"
 	Always       = ", always"
 	AlwaysWait   = ", always + WAIT"
@@ -27,6 +28,7 @@ type Results struct {
 
 	Streams      []Throughput `json:"streams,omitempty"`
 	StreamMemory []Memory     `json:"stream_memory,omitempty"` // part of the streams section
+	Policies     []Throughput `json:"policies,omitempty"`
 }
 
 // Throughput is the result of one system for one command and pipeline depth. The figures are those

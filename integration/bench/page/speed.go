@@ -60,6 +60,13 @@ func (r Results) throughput(o output, run Run) {
 	o.charts["throughput"] = c
 }
 
+// policies formats the results of the policies section like those of the throughput section.
+func (r Results) policies(o output, run Run) {
+	theirs := output{map[string]string{}, map[string]chart{}}
+	Results{Throughput: r.Policies}.throughput(theirs, run)
+	o.tables["policies-throughput"], o.tables["policies-cpu"] = theirs.tables["throughput"], theirs.tables["cpu"]
+}
+
 // throughputTable returns a table of one figure by workload and system, followed by the problems of
 // the measurements.
 func throughputTable(results []Throughput, figure func(Throughput) string) string {
