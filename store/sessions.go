@@ -115,7 +115,7 @@ type valueOwner struct {
 }
 
 // readOwner reads the owner of a value in the given scope. The first path that finds an owner wins.
-// Otherwise the value is anonymous if any path finds it so. buf is scratch space and may be nil.
+// Otherwise the value is anonymous if any path says so. buf is scratch space and may be nil.
 func (s *seeds) readOwner(scope *session.Scope, v Value, buf []byte) valueOwner {
 	switch {
 	case v.typ == TypeString && v.size == 0: // some libraries create a key empty and then rename it

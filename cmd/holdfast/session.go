@@ -25,7 +25,7 @@ func (p program) sessionDiscoverCommand() *cobra.Command {
 		Short: "Propose session policies from a test user's sessions",
 		Long: `Log in to the application as a test user, and then run this command. It searches the
 master's strings and hashes for the user in every known format, and prints the candidate
-policies, best first, each with the counts of its dry run. It changes nothing, and prints
+policies, best first, each with the results of a dry run. It changes nothing, and prints
 no values and no complete key names. The exit code is 1 if it finds no owner path.`,
 		Example: `  holdfast session discover --owner 42
   holdfast session discover --owner ann@example.com --db 1 --server 10.0.0.1:6379`,

@@ -244,7 +244,8 @@ func TestDiscoverCoversBothRailsSizes(t *testing.T) {
 	}
 }
 
-// The policy covers the cache formats 7.0 and 7.1, whichever exist so far, and precedes other paths.
+// The policy covers the cache formats 7.0 and 7.1, whichever exist so far, and precedes other
+// paths.
 func TestDiscoverCoversRailsCacheFormats(t *testing.T) {
 	const want = "PREFIX _session_id: OWNER @rails/@marshal/warden.user.user.key/0/0 " +
 		"OWNER @rails/@marshal/0/warden.user.user.key/0/0 TOMBSTONE 86400"

@@ -50,7 +50,7 @@ These clients support only Redis Cluster, and connect to ` + "`cluster-client-po
 		fmt.Fprintf(b, "| %s | %s | %s |\n", l.Name, l.Version, runsIn(l))
 	}
 	b.WriteString(`
-These libraries are not installed for the tests. Their commands, taken from their source code, get
+These libraries are not tested in a failover. Their commands, taken from their source code, get
 the same replies as from redis-server:
 
 `)

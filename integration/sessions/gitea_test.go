@@ -152,7 +152,7 @@ func (w waitFor) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-// Gitea keeps no sessions in memory, but its "remember this device" cookie creates a new one.
+// Gitea does not cache sessions, but its "remember this device" cookie logs the user in again.
 func (f *policyFixture) rememberMeSurvivesRevocation(t *testing.T) {
 	f.reset(t)
 	s := f.site("gitea")

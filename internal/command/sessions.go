@@ -46,7 +46,7 @@ func SessionSpecs() []*Spec {
 		},
 		{
 			Name: "revoke", Arity: -4, Flags: FlagImplicitKeys, Complexity: "O(log N) for each session ended", Syntax: "name owner [ID id | EXCEPT id] [BLOCK seconds]",
-			Summary: "Ends up to 1,000 sessions of an owner. Counts those ended, those remaining, and the keys with an unknown owner.", Secret: hideOwner,
+			Summary: "Ends up to 1,000 sessions of an owner. Returns the number ended, the number remaining, and the number of unreadable keys.", Secret: hideOwner,
 			Do: Writes(parseRevocation, revokeSessions),
 		},
 		HelpSpec(container, container.Since),

@@ -75,7 +75,7 @@ func TestCompressionDoesNotHideOwner(t *testing.T) {
 	}
 }
 
-// A count is not believed beyond the bytes that follow, even if the elements have no fields.
+// A count is checked against the remaining bytes, even if the elements have no fields.
 func TestHugeCountsAreCheap(t *testing.T) {
 	huge := string(binary.BigEndian.AppendUint32(nil, 1<<31-1))
 	for path, value := range map[string]string{

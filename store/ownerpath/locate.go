@@ -130,7 +130,7 @@ func (s *locator) visit(p place) {
 // text visits the string or integer at p.
 func (s *locator) text(p *place, text []byte) {
 	if string(text) != s.owner {
-		if !isInteger(text) { // a number is its own JSON encoding, any number of times
+		if !isInteger(text) { // a number is valid JSON, so decoding it would never end
 			s.open(p, text)
 		}
 		return

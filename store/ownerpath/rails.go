@@ -2,8 +2,8 @@ package ownerpath
 
 import "math"
 
-// railsHeader consumes the header of an entry in Rails' cache format 7.0 or 7.1, and reports whether
-// the payload that follows is zlib data.
+// railsHeader consumes the header of an entry in Rails' cache format 7.0 or 7.1, and reports
+// whether the payload that follows is zlib data.
 func railsHeader(c *cursor) (compressed bool) {
 	const (
 		plain70, compressed70 = 0, 1 // the whole header of format 7.0

@@ -65,7 +65,7 @@ func (c *Cluster) warnings() []Verdict {
 	for i := range c.Policies {
 		switch p := &c.Policies[i]; {
 		case p.unreadable():
-			advice := fmt.Sprintf("Session policy %q cannot read the owner of %d of its %d keys. Any sessions among them cannot be revoked.", p.Name, p.Unreadable, p.Keys)
+			advice := fmt.Sprintf("Session policy %q cannot read the owner of %d of its %d keys. If those keys are sessions, they cannot be revoked.", p.Name, p.Unreadable, p.Keys)
 			list = append(list, Verdict{Healthy, advice, "session-owners-not-found"})
 		case p.ownerless():
 			advice := fmt.Sprintf("Keys match session policy %q, but none has an owner. If users are logged in, check the policy's OWNER path.", p.Name)

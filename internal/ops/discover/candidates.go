@@ -108,8 +108,8 @@ func (d *discovery) candidates() (list []*candidate) {
 	return list
 }
 
-// accepts reports whether l finds the owners of other sessions of the same application. Finding
-// them in other keys is not enough: so do a form field in a visitor's session and a cache entry.
+// accepts reports whether l finds the owners of other sessions of the same application. Matching
+// different keys is not enough, because a path to a form field or into a cache entry does that too.
 func (c *candidate) accepts(l *lead) bool {
 	if l.keyGroup != c.keyGroup || len(c.paths)+len(l.paths) > session.MaxOwnerPaths || new(big.Int).And(l.sample.ownedKeys, c.sample.ownedKeys).Sign() != 0 {
 		return false

@@ -48,7 +48,7 @@ func libraryOf(id leadID) *library {
 // railsForms lists the pairs of ways to reach the value of an entry in Rails' cache store. A policy
 // needs both even if all current sessions have the same form.
 var railsForms = [][2]string{
-	// Format 6.1 compresses a value once it reaches 1 KiB, which a visitor can bring about.
+	// Format 6.1 compresses a value once it reaches 1 KiB, which a visitor can trigger.
 	{"@marshal/value/", "@marshal/value/@zlib/@marshal/"},
 	// Formats 7.1 and 7.0 coexist after an upgrade, and the path for 7.0 takes a session in format
 	// 7.1 for an anonymous one.

@@ -70,9 +70,9 @@ No session of this user was found. Check that:
 Less likely paths were omitted. Use --prefix, or a test user with a more distinctive ID.
 `
 	severalPaths = `
-Warning: there are several candidates. A visitor may control some of these paths, such as form
-input, a flash message or a cart, and could then evade a revocation or pose as another owner.
-Choose the path that the application's login sets.
+Warning: there are several candidates. Some paths may hold data that a visitor controls, such as
+form input, a flash message or a cart. The visitor could then evade a revocation or pose as another
+owner. Choose the path that the application's login sets.
 `
 	beforeApplying = `
 The application must change the session ID at login; otherwise, use TOMBSTONE 0.
@@ -84,7 +84,7 @@ If "` + policyName + `" is already the name of a policy, choose another.
 func (c *candidate) write(b *strings.Builder, rank int) {
 	title := cmp.Or(c.library.name, "Unknown library")
 	if c.paths == nil {
-		title = "Unreadable sessions; without OWNER, only TOMBSTONE and MAXAGE apply"
+		title = "Sessions with no readable owner (only TOMBSTONE and MAXAGE apply)"
 	}
 	command := slices.Concat([]string{"SESSION", "POLICY", "SET", policyName}, c.scope(), []string{"TOMBSTONE", strconv.Itoa(c.library.tombstone)})
 	fmt.Fprintf(b, "\n%d. %s\n\n   SELECT %d\n   %s\n\n", rank, title, c.db, redisconf.Join(command...))
@@ -98,9 +98,9 @@ func (c *candidate) write(b *strings.Builder, rank int) {
 	}{
 		{c.counts.unreadable > 0, "Warning: some keys are unreadable. If they are sessions, SESSION REVOKE cannot end them."},
 		{c.input, "Warning: the names in this path suggest that a visitor controls the value."},
-		{c.merged, "Each OWNER matches different sessions. Check that the application's login sets all of them."},
+		{c.merged, "Each OWNER matches different sessions. Check that each path is set by a login, not by user input."},
 		{c.prefix == "" && c.idLength == 0, "The empty prefix covers the whole database. If the sessions have a prefix, pass --prefix."},
-		{c.library.tombstone == 0, "TOMBSTONE is 0 because this library keeps the session ID at login. See the guide for a remedy."},
+		{c.library.tombstone == 0, "TOMBSTONE is 0 because this library keeps the session ID at login. See \"Lockout after a logout\" in docs/guides/session-policies.md."},
 	} {
 		if note.applies {
 			fmt.Fprintf(b, "   %s\n", note.text)

@@ -255,7 +255,8 @@ func (l *liveRestore) report() (report string) {
 	}
 	if n := l.repair.Blocked(); n > 0 {
 		report += fmt.Sprintf("Session policies discarded %s because of tombstones.\n"+
-			"To restore them, set the policy with TOMBSTONE 0, rerun the command, and then restore TOMBSTONE.\n", countKeys(n))
+			"To restore them, set TOMBSTONE to 0, rerun this command, and then set it back.\n"+
+			"This discards all of the policy's tombstones, including those of revoked sessions.\n", countKeys(n))
 	}
 	if l.gap != nil {
 		report += fmt.Sprintf("Skipped %s that the cluster already has.\n"+
