@@ -61,7 +61,8 @@ func (m *policyModel) remove(name string) {
 	delete(m.keys, name)
 }
 
-func (m *policyModel) revoke(name, owner string) {
+func (m *policyModel) revoke(name string) {
+	owner := m.keys[name].owner
 	if delete(m.keys, name); m.tombstone > 0 {
 		m.ended[[2]string{name, owner}] = modelTombstone{m.now, true}
 	}
@@ -77,7 +78,8 @@ func (m *policyModel) discards(name string, k *modelKey) bool {
 	}
 	if k.user != k.owner && m.now < m.blocks[k.user] {
 		m.end(name)
-		m.revoke(name, k.user)
+		k.owner = k.user
+		m.remove(name)
 		return true
 	}
 	return false
@@ -261,7 +263,7 @@ func (r *policyRun) revoke() {
 	chosen := append(names, r.key())[r.rnd.IntN(len(names)+1)]
 	for _, name := range names {
 		if (option == "" || (option == "id") == (name == chosen)) && r.m.find(name) != nil {
-			r.m.revoke(name, owner)
+			r.m.revoke(name)
 		}
 	}
 	if option != "" {

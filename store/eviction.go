@@ -22,6 +22,7 @@ func (tx *Tx) Evict(v EvictedKey) bool {
 	if e.header == nil || tx.defersExpiry() {
 		return false
 	}
+	tx.sessions.accessed(e)
 	tx.sessions.ending(e, session.Evicted)
 	tx.remove(e)
 	tx.notify(ClassEvicted, "evicted", v.DB, e.key())

@@ -14,8 +14,8 @@ import (
 //  1. A session begins when a key gets an owner.
 //  2. It ends when the key is removed or gets another owner or none, and leaves a tombstone.
 //  3. While the tombstone is in effect, a write of the same owner or of an unreadable value removes
-//     the key, as does the creation of an anonymous hash. A session of a blocked owner is revoked
-//     as soon as it begins.
+//     the key, as does the creation of an anonymous hash. So does a write that would begin a session
+//     of a blocked owner.
 //  4. A session expires at most MAXAGE after it began.
 //  5. If a new session puts its owner over MAXPEROWNER, the owner's oldest sessions are ended.
 //
@@ -127,11 +127,21 @@ func (x *sessionRules) begin(t *session.Table, key session.Key, owner session.Ow
 	return s
 }
 
-func (x *sessionRules) end(t *session.Table, s *session.Session, cause session.Cause) {
+// end ends the session in e.
+func (x *sessionRules) end(t *session.Table, e entry, s *session.Session, cause session.Cause) {
 	if limit := t.Policy.Cap(s.Since, 0); cause == session.Expired && limit != 0 && limit <= x.tx.now {
 		cause = session.MaxAge
 	}
-	t.End(x.edit(2), s, cause, x.tx.now)
+	t.End(x.edit(1), s, cause)
+	x.addTombstone(t, s.ID, s.Owner, cause)
+	if copyKey, ok := session.RackCopy(e.key()); ok { // a request in flight may be making that copy
+		x.tx.work += sessionHashWork * int64(len(copyKey))
+		x.addTombstone(t, session.IDOf(copyKey), s.Owner, cause)
+	}
+}
+
+func (x *sessionRules) addTombstone(t *session.Table, id session.ID, owner session.Owner, cause session.Cause) {
+	t.AddTombstone(x.edit(1), id, owner, cause, x.tx.now)
 	x.trim(t)
 }
 
@@ -160,7 +170,7 @@ func (x *sessionRules) setUnreadable(t *session.Table, key session.Key, unreadab
 func (x *sessionRules) ending(e entry, cause session.Cause) {
 	if t := x.tableFor(e); t != nil {
 		if s, found := x.lookup(t, e); found {
-			x.end(t, &s, cause)
+			x.end(t, e, &s, cause)
 		} else {
 			x.setUnreadable(t, s.Key, false)
 		}
@@ -178,13 +188,22 @@ func (x *sessionRules) ownerFieldExpired(e entry) bool {
 }
 
 // fieldsExpired must be called right after the expired fields of a hash were removed. It ends the
-// session if the owner was among them. Otherwise the owner is unchanged, so the write needs no
-// evaluation, which could be expensive.
-func (x *sessionRules) fieldsExpired(e entry, lostOwner bool) {
-	if lostOwner || !e.linked {
+// session if the key has lost its owner. Unless an owner path reads one of those fields, the write
+// needs no evaluation, which could be expensive.
+func (x *sessionRules) fieldsExpired(e entry, ownerField bool) {
+	t := x.tableFor(e)
+	switch {
+	case t == nil:
+	case !e.linked:
 		x.ending(e, session.Expired)
-	} else if x.tableFor(e) != nil {
+	case !ownerField:
 		x.pending = x.pending[:len(x.pending)-1]
+	default:
+		if s, found := x.lookup(t, e); found {
+			if v := x.readOwner(t, e); !x.continues(t, &s, &v) {
+				x.end(t, e, &s, session.Expired)
+			}
+		}
 	}
 }
 
@@ -243,7 +262,7 @@ func (x *sessionRules) evaluate(w *keyWrite) (began bool) {
 	case !e.linked && e.keys.find(e.hash, aliasBytes(e.key())).header != nil:
 		return false // the command has recreated the key, so a later write covers it
 	case !e.linked && found:
-		x.end(t, &s, session.Deleted)
+		x.end(t, e, &s, session.Deleted)
 		return false
 	case !e.linked:
 		x.setUnreadable(t, s.Key, false)
@@ -255,7 +274,7 @@ func (x *sessionRules) evaluate(w *keyWrite) (began bool) {
 		}
 		if !found || !x.continues(t, &s, &v) {
 			if found {
-				x.end(t, &s, session.Overwritten)
+				x.end(t, e, &s, session.Overwritten)
 			}
 			v.fragment = w.created && e.value.typ() == TypeHash
 			s, found = x.admit(t, e, s.Key, &v)
@@ -279,22 +298,40 @@ func (x *sessionRules) continues(t *session.Table, s *session.Session, v *valueO
 // admit applies rules 1 and 3 to a key that holds no session, and returns the session that has
 // begun, if any.
 func (x *sessionRules) admit(t *session.Table, e entry, key session.Key, v *valueOwner) (s session.Session, began bool) {
-	late := x.isLate(t, key, v)
+	late, owned := x.isLate(t, key, v), v.kind == ownerpath.Owned
 	x.setUnreadable(t, key, v.kind == ownerpath.Unreadable && !late)
-	if v.kind == ownerpath.Owned && !late {
-		s = x.begin(t, key, v.owner, cmp.Or(x.since, x.tx.now))
-		if !x.isBlocked(t, v.owner) {
-			return s, true
-		}
-		// The tombstone stops a request that saves the session again after the block has ended.
-		x.end(t, &s, session.Revoked)
-	} else if !late {
+	switch {
+	case late:
+	case !owned:
 		return s, false
+	case x.isBlocked(t, v.owner) || x.evadesMaxAge(t, e, v.owner):
+		x.addTombstone(t, key.ID, v.owner, session.Deleted) // the request may save the session again
+	default:
+		return x.begin(t, key, v.owner, cmp.Or(x.since, x.tx.now)), true
 	}
 	x.save()
 	t.Blocked++
 	x.remove(t, e, ClassGeneric, "del")
 	return s, false
+}
+
+// evadesMaxAge reports whether e is a copy that Rack has made of another of the owner's sessions.
+func (x *sessionRules) evadesMaxAge(t *session.Table, e entry, owner session.Owner) bool {
+	if t.Policy.MaxAge == 0 || !x.enforcing() {
+		return false
+	}
+	if _, isRack := session.RackCopy(e.key()); !isRack {
+		return false
+	}
+	return slices.ContainsFunc(t.Oldest(owner, session.MaxBatch), func(s session.Session) bool {
+		original := x.tx.store.entryOf(t, &s)
+		if original.header == nil { // the command has removed it, which is yet to be evaluated
+			return false
+		}
+		copyKey, _ := session.RackCopy(original.key())
+		x.tx.work += sessionLookupWork + int64(len(copyKey))
+		return string(copyKey) == e.key()
+	})
 }
 
 func (x *sessionRules) isBlocked(t *session.Table, owner session.Owner) bool {
@@ -351,7 +388,7 @@ func (x *sessionRules) dropExpired(t *session.Table, list []session.Session) []s
 		if !e.expired(x.tx.now) {
 			return false
 		}
-		x.end(t, &s, session.Expired)
+		x.end(t, e, &s, session.Expired)
 		x.remove(t, e, ClassExpired, "expired")
 		return true
 	})
@@ -360,8 +397,9 @@ func (x *sessionRules) dropExpired(t *session.Table, list []session.Session) []s
 // endAll ends the given sessions and deletes their keys.
 func (x *sessionRules) endAll(t *session.Table, list []session.Session, cause session.Cause) {
 	for i := range list {
-		x.end(t, &list[i], cause)
-		x.remove(t, x.tx.store.entryOf(t, &list[i]), ClassGeneric, "del")
+		e := x.tx.store.entryOf(t, &list[i])
+		x.end(t, e, &list[i], cause)
+		x.remove(t, e, ClassGeneric, "del")
 	}
 }
 
@@ -441,14 +479,12 @@ func (x *sessionRules) scan(t *session.Table, until int64) {
 
 func (x *sessionRules) visit(t *session.Table, e entry) {
 	s, found := x.lookup(t, e)
-	if t.State == session.Indexing {
-		if !found {
-			v := x.readOwner(t, e)
-			s, found = x.admit(t, e, s.Key, &v)
-		}
-		if e.linked {
-			t.Keys++
-		}
+	if !found {
+		v := x.readOwner(t, e)
+		s, found = x.admit(t, e, s.Key, &v)
+	}
+	if t.State == session.Indexing && e.linked {
+		t.Keys++
 	}
 	if found && x.cap(t, e, &s) {
 		x.tx.notify(ClassGeneric, "expire", t.Policy.DB, e.key())

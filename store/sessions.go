@@ -56,10 +56,10 @@ func (s *SharedRecords) policies(list session.Policies, changes []SharedChange, 
 // sessionTables holds one table for each policy, in the order of System.Policies.
 type sessionTables []session.Table
 
-// find returns the table of the policy with the same scope as p, or nil.
+// find returns the table of the policy that selects the same keys as p, or nil.
 func (tables sessionTables) find(p *session.Policy) *session.Table {
 	for i := range tables {
-		if tables[i].Policy.SameScope(&p.Scope) {
+		if tables[i].Policy.SameKeys(&p.Scope) {
 			return &tables[i]
 		}
 	}
@@ -72,7 +72,9 @@ func (tables sessionTables) with(list session.Policies) (next sessionTables) {
 		var t session.Table
 		if old := tables.find(p); old != nil {
 			t = *old
-			if before := old.Policy.MaxAge; p.MaxAge != 0 && (before == 0 || p.MaxAge < before) {
+			if before := old.Policy.MaxAge; !old.Policy.SameOwners(&p.Scope) {
+				t.Reindex()
+			} else if p.MaxAge != 0 && (before == 0 || p.MaxAge < before) {
 				t.Rescan()
 			}
 		}
@@ -314,7 +316,7 @@ func (v SessionView) Tables() []session.Table { return v.tables }
 func (v SessionView) Session(p *session.Policy, rec *Record) (s session.Session, ok bool) {
 	name, read := aliasBytes(rec.Key), v.seeds.readOwner(&p.Scope, rec.Value, nil)
 	key := session.Key{ID: session.IDOf(name), Hash: v.seeds.hash(name)}
-	if t := v.tables.find(p); t != nil && read.kind != ownerpath.Anonymous {
+	if t := v.tables.find(p); t != nil && t.Policy.SameOwners(&p.Scope) && read.kind != ownerpath.Anonymous {
 		if s, ok = t.Session(key); ok && (read.kind == ownerpath.Unreadable || read.owner == s.Owner) {
 			return s, true
 		}

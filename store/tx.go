@@ -365,11 +365,11 @@ func (tx *Tx) expire(db int, e entry) entry {
 		tx.notify(ClassExpired, "expired", db, e.key())
 		return entry{}
 	}
-	fields, losesOwner := e.keys.borrow(e.value).Len(), tx.sessions.ownerFieldExpired(e)
+	fields, ownerField := e.keys.borrow(e.value).Len(), tx.sessions.ownerFieldExpired(e)
 	rest := tx.editExpired(e)
 	tx.work += expiryWork(e.keys.borrow(e.value), rest)
 	tx.replace(e, rest, tx.version())
-	tx.sessions.fieldsExpired(e, losesOwner)
+	tx.sessions.fieldsExpired(e, ownerField)
 	tx.notify(ClassHash, EventFieldsExpired, db, e.key())
 	tx.events[len(tx.events)-1].Number = uint64(fields - rest.Len())
 	if e.linked {

@@ -1,7 +1,12 @@
 package sessions_test
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
 	"testing"
 )
 
@@ -20,6 +25,37 @@ func (f *policyFixture) revocationOutlastsTombstone(t *testing.T) {
 		s.list(t, 0)
 		s.wantEnded(t, old)
 	}
+}
+
+// Rack also accepts the stored form of a session ID as a cookie, and then saves the session under a
+// new key. The copy evades neither a revocation nor MAXAGE.
+func (f *policyFixture) rackCopyEndsWithSession(t *testing.T) {
+	f.reset(t)
+	for _, s := range f.where(func(s *site) bool { return strings.HasSuffix(s.Program, ".rb") }) {
+		s.setPolicy(t)
+		attacker := s.browser(owner).logIn(t).withRackID()
+		release := s.hold(t, attacker)
+		s.revoke(t, 1)
+		release(anyStatus)
+		s.list(t, 0)
+		wantAnonymous(t, attacker)
+
+		s.setPolicy(t, "MAXAGE", strconv.Itoa(maxAge))
+		s.hold(t, s.browser(owner).logIn(t).withRackID())(http.StatusOK)
+		s.list(t, 1)
+	}
+}
+
+// withRackID returns a browser whose cookies hold the stored form of b's session ID.
+func (b *browser) withRackID() *browser {
+	c := b.clone()
+	address, _ := url.Parse(b.app.url)
+	cookies := c.client.Jar.Cookies(address)
+	for _, cookie := range cookies {
+		cookie.Value = fmt.Sprintf("2::%x", sha256.Sum256([]byte(cookie.Value)))
+	}
+	c.client.Jar.SetCookies(address, cookies)
+	return c
 }
 
 // BLOCK needs no tombstones, so this includes the policies with TOMBSTONE 0.

@@ -62,6 +62,7 @@ func (f *policyFixture) runCommon(t *testing.T) {
 	t.Run("LoginEndsOldestSession", f.loginEndsOldestSession)
 	t.Run("EndIsFinal", f.endIsFinal)
 	t.Run("RevocationOutlastsTombstone", f.revocationOutlastsTombstone)
+	t.Run("RackCopyEndsWithSession", f.rackCopyEndsWithSession)
 	t.Run("BlockStopsRequestsInFlight", f.blockStopsRequestsInFlight)
 	t.Run("IDChangeEscapesWithoutBlock", f.idChangeEscapesWithoutBlock)
 	t.Run("EndIsFinalAcrossFailover", f.endIsFinalAcrossFailover)

@@ -58,10 +58,14 @@ func (s *Scope) Paths() (paths []string) {
 	return paths
 }
 
-// SameScope reports whether two scopes select the same keys and owners.
-func (s *Scope) SameScope(o *Scope) bool {
-	return s.DB == o.DB && s.Prefix == o.Prefix && s.IDLength == o.IDLength &&
-		slices.EqualFunc(s.Owners, o.Owners, func(a, b *ownerpath.Path) bool { return a.String() == b.String() })
+// SameKeys reports whether two scopes select the same keys.
+func (s *Scope) SameKeys(o *Scope) bool {
+	return s.DB == o.DB && s.Prefix == o.Prefix && s.IDLength == o.IDLength
+}
+
+// SameOwners reports whether two scopes have the same owner paths.
+func (s *Scope) SameOwners(o *Scope) bool {
+	return slices.EqualFunc(s.Owners, o.Owners, func(a, b *ownerpath.Path) bool { return a.String() == b.String() })
 }
 
 func (s *Scope) overlaps(o *Scope) bool {
@@ -261,10 +265,11 @@ func (list Policies) Without(name string) Policies {
 }
 
 // With returns a copy of the list in which p is added, or replaces the policy with the same name.
-// It fails if p changes that policy's scope, overlaps another policy, or exceeds MaxPolicies.
+// It fails if p selects other keys than that policy, overlaps another policy, or exceeds
+// MaxPolicies.
 func (list Policies) With(p *Policy) (Policies, error) {
-	if old := list.Find(p.Name); old != nil && !old.SameScope(&p.Scope) {
-		return nil, errors.New("a policy's database, PREFIX, IDLENGTH and OWNER cannot be changed; delete the policy first")
+	if old := list.Find(p.Name); old != nil && !old.SameKeys(&p.Scope) {
+		return nil, errors.New("a policy's database, PREFIX and IDLENGTH cannot be changed; delete the policy first")
 	}
 	list = list.Without(p.Name)
 	if other := list.first(func(o *Policy) bool { return o.overlaps(&p.Scope) }); other != nil {

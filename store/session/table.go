@@ -129,22 +129,14 @@ func (t *Table) Begin(log *Log, s *Session) {
 	}
 }
 
-// End removes a session of the table at the given time (ms), and leaves a tombstone unless the
-// policy disables them.
-func (t *Table) End(log *Log, s *Session, cause Cause, now int64) {
+// End removes a session of the table. The caller should then add a tombstone.
+func (t *Table) End(log *Log, s *Session, cause Cause) {
 	t.Ended[cause]++
 	t.byKey.delete(&log.wide, s.byKey())
 	if t.Policy.HasOwner() {
 		if t.byOwner.delete(&log.wide, s.byOwner()); !t.hasOwner(s.Owner) {
 			t.Owners--
 		}
-	}
-	c := ordinary
-	if cause == Revoked {
-		c = revocation
-	}
-	if t.Policy.Tombstone != 0 {
-		t.put(log, uint64(s.ID), s.Owner, c, now)
 	}
 }
 

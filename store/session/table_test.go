@@ -16,7 +16,8 @@ func churn(n int) *session.Table {
 	for i := range n {
 		s := session.Session{Key: session.Key{ID: session.ID(i)}}
 		table.Begin(&log, &s)
-		table.End(&log, &s, session.Deleted, int64(i))
+		table.End(&log, &s, session.Deleted)
+		table.AddTombstone(&log, s.ID, s.Owner, session.Deleted, int64(i))
 		log.Reset()
 	}
 	return table

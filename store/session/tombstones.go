@@ -80,6 +80,18 @@ func (t *Table) drop(log *Log, ts tombstone) {
 	t.byAge.delete(&log.narrow, ts.byAge())
 }
 
+// AddTombstone adds a tombstone for a key and an owner at the given time (ms), unless the policy
+// disables tombstones.
+func (t *Table) AddTombstone(log *Log, id ID, owner Owner, cause Cause, now int64) {
+	c := ordinary
+	if cause == Revoked {
+		c = revocation
+	}
+	if t.Policy.Tombstone != 0 {
+		t.put(log, uint64(id), owner, c, now)
+	}
+}
+
 // HasTombstone reports whether a tombstone for the key and the owner is in effect at the given time
 // (ms).
 func (t *Table) HasTombstone(id ID, owner Owner, now int64) bool {

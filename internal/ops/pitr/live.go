@@ -254,9 +254,9 @@ func (l *liveRestore) report() (report string) {
 		report += fmt.Sprintf("Of the withheld keys, %s had to be deleted again after racing with a client's command.\n", countKeys(l.revoked))
 	}
 	if n := l.repair.Blocked(); n > 0 {
-		report += fmt.Sprintf("Session policies discarded %s because of tombstones.\n"+
-			"To restore them, set TOMBSTONE to 0, rerun this command, and then set it back.\n"+
-			"This discards all of the policy's tombstones, including those of revoked sessions.\n", countKeys(n))
+		report += fmt.Sprintf("Session policies discarded %s because of tombstones or blocks.\n"+
+			"To restore them, lift any block with BLOCK 0, set TOMBSTONE to 0, rerun this command,\n"+
+			"and set TOMBSTONE back. This discards all of the policy's tombstones, including those of revoked sessions.\n", countKeys(n))
 	}
 	if l.gap != nil {
 		report += fmt.Sprintf("Skipped %s that the cluster already has.\n"+
