@@ -217,7 +217,8 @@ func TestDiscoverExplainsFailure(t *testing.T) {
 	}
 }
 
-// Sessions in different encodings or layouts get one policy.
+// Sessions in different encodings get one policy. Different members do not, because one of them
+// could hide the other.
 func TestDiscoverMergesPaths(t *testing.T) {
 	k := newKeyspace(t)
 	var compressed bytes.Buffer
@@ -226,8 +227,8 @@ func TestDiscoverMergesPaths(t *testing.T) {
 	_ = w.Close()
 	k.add("sess:", `{"uid":42}`, `{"account":{"id":42}}`, compressed.String())
 	k.add("sess:order-", `{"user":42}`)
-	k.expect("PREFIX sess: OWNER @json/uid OWNER @gzip/@json/uid OWNER @json/account/id TOMBSTONE 86400",
-		"PREFIX sess: OWNER @json/user TOMBSTONE 86400")
+	k.expect("PREFIX sess: OWNER @json/uid OWNER @gzip/@json/uid TOMBSTONE 86400",
+		"PREFIX sess: OWNER @json/user TOMBSTONE 86400", "PREFIX sess: OWNER @json/account/id TOMBSTONE 86400")
 }
 
 // Rails compresses large sessions. The policy covers both sizes, whichever exist so far.

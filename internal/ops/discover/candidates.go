@@ -28,12 +28,11 @@ type leadID struct {
 // A lead is a path that may locate the owners of a group of keys, with the evidence for it.
 type lead struct {
 	leadID
-	paths     []*ownerpath.Path // the forms of path
-	witness   string            // a key in which the path finds the owner; "" for a guess
-	library   *library
-	namesUser bool // the path is a library's, or its names suggest a user
-	input     bool // its names suggest a visitor's input
-	score     int  // how likely the names make it
+	paths   []*ownerpath.Path // the forms of path
+	witness string            // a key in which the path finds the owner; "" for a guess
+	library *library
+	input   bool // its names suggest a visitor's input
+	score   int  // how likely the names make it
 
 	sample evidence
 }
@@ -76,8 +75,7 @@ func compareLeads(a, b *lead) int {
 
 // A candidate is a proposed policy.
 type candidate struct {
-	lead          // the best one, with the paths and evidence of the others; no paths means no OWNER
-	merged   bool // there are others
+	lead     // the best one, with the paths and evidence of the others; no paths means no OWNER
 	idLength int
 	counts   counts
 }
@@ -108,27 +106,28 @@ func (d *discovery) candidates() (list []*candidate) {
 	return list
 }
 
-// accepts reports whether l finds the owners of other sessions of the same application. Matching
-// different keys is not enough, because a path to a form field or into a cache entry does that too.
+// accepts reports whether l is the same path in another encoding, and finds the owners of other
+// sessions of the same application. Different members are never merged, because a session could
+// have both, and one might be a form field or another kind of account.
 func (c *candidate) accepts(l *lead) bool {
 	if l.keyGroup != c.keyGroup || len(c.paths)+len(l.paths) > session.MaxOwnerPaths || new(big.Int).And(l.sample.ownedKeys, c.sample.ownedKeys).Sign() != 0 {
 		return false
 	}
 	sameIDs := slices.ContainsFunc(slices.Collect(maps.Keys(l.sample.idLengths)), func(n int) bool { return c.sample.idLengths[n] })
-	sameRole := l.namesUser && c.namesUser && l.library == c.library && !l.input && !c.input
-	return sameIDs && (sameRole || members(l.path) == members(c.path))
+	return sameIDs && members(l.path) == members(c.path)
 }
 
 func (c *candidate) merge(l *lead) {
-	c.merged, c.paths, c.witness = true, append(c.paths, l.paths...), cmp.Or(c.witness, l.witness)
+	c.paths, c.witness = append(c.paths, l.paths...), cmp.Or(c.witness, l.witness)
 	c.sample.owned += l.sample.owned
 	c.sample.ownedKeys.Or(c.sample.ownedKeys, l.sample.ownedKeys)
 	maps.Copy(c.sample.owners, l.sample.owners)
 	maps.Copy(c.sample.idLengths, l.sample.idLengths)
 }
 
-// members returns path without its formats.
+// members returns path without its formats, and without the wrapper that Rails 6.1 adds.
 func members(path string) string {
+	path = strings.TrimPrefix(path, "@marshal/value/")
 	return strings.Join(slices.DeleteFunc(strings.Split(path, "/"), func(step string) bool { return step[0] == '@' }), "/")
 }
 

@@ -77,7 +77,6 @@ var (
 
 func newLead(id leadID) *lead {
 	l := &lead{leadID: id, library: libraryOf(id), sample: newEvidence()}
-	l.namesUser = l.library != unknownLibrary || userPath.MatchString(id.path)
 	l.input = inputPath.MatchString(camelCase.ReplaceAllString(id.path, "${1}_$2"))
 	for _, sign := range []struct {
 		present bool

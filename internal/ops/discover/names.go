@@ -46,7 +46,7 @@ func namesSessions(name string) bool {
 // the same reason, it does not use what several keys have in common: IDs may start with the time.
 func prefixOf(key, owner string) string {
 	for _, match := range slices.Backward(prefixEnd.FindAllStringIndex(key, -1)) {
-		if prefix := key[:match[1]]; prefix != key && isWords(hashTag.Replace(prefix)) {
+		if prefix := key[:match[1]]; prefix != key && isWords(hashTag.Replace(prefix)) && !namesOwner(prefix, owner) {
 			if separatedID.MatchString(key[len(prefix):]) && strings.HasSuffix(prefix, "session") {
 				return key[:len(prefix)+1]
 			}
@@ -69,6 +69,11 @@ func prefixOf(key, owner string) string {
 		end += len(segment)
 	}
 	return key[:end]
+}
+
+// namesOwner reports whether a prefix is specific to the owner's keys.
+func namesOwner(prefix, owner string) bool {
+	return strings.Contains(prefix, ":"+owner+":") && !strings.HasPrefix(prefix, ":") // as in Django's ":1:"
 }
 
 // minIDBytes is the length of the shortest text that is treated as a possible session ID.

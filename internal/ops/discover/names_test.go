@@ -50,6 +50,7 @@ func TestPrefixEndsBeforeID(t *testing.T) {
 		{"_oauth2_proxy-", "ID", hex, 32},
 		{"{shop}:web:", "ID", base64URL, 32},
 		{"web:", "ann:ID", base62, 32},
+		{"user:", "ann:session:ID", base62, 32},
 		{"web:", "17:ID", base62, 32},
 		{"web:", "ID:data", lower, 12},
 		{"", "ID:data", lower, 12},

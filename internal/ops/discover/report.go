@@ -98,7 +98,6 @@ func (c *candidate) write(b *strings.Builder, rank int) {
 	}{
 		{c.counts.unreadable > 0, "Warning: some keys are unreadable. If they are sessions, SESSION REVOKE cannot end them."},
 		{c.input, "Warning: the names in this path suggest that a visitor controls the value."},
-		{c.merged, "Each OWNER matches different sessions. Check that each path is set by a login, not by user input."},
 		{c.prefix == "" && c.idLength == 0, "The empty prefix covers the whole database. If the sessions have a prefix, pass --prefix."},
 		{c.library.tombstone == 0, "TOMBSTONE is 0 because this library keeps the session ID at login. See \"Lockout after a logout\" in docs/guides/session-policies.md."},
 	} {
