@@ -51,11 +51,10 @@ const (
 	maxOwnerWork = 50 << 20
 
 	sessionLookupWork = 1500
-	sessionCountWork  = 10 * sessionLookupWork // to count an owner's sessions
-	sessionHashWork   = 3                      // per byte of the name of a key or an owner
-	sessionRecordWork = 200                    // per record that is read sequentially
-	sessionChangeWork = 4 * ChangeWork         // to add or remove a session or a tombstone
-	sessionTableWork  = 512                    // per table saved for Undo
+	sessionHashWork   = 3              // per byte of the name of a key or an owner
+	sessionRecordWork = 200            // per record that is read sequentially
+	sessionChangeWork = 4 * ChangeWork // to add or remove a session or a tombstone
+	sessionTableWork  = 512            // per table saved for Undo
 )
 
 // tableFor returns the table of the policy that applies to e, or nil.

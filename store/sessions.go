@@ -204,7 +204,7 @@ func (tx *Tx) RevokeSessions(r *session.Revocation) (ended, remaining int) {
 	x.settle()
 	defer x.reset()
 	t, owner := tx.store.sessions.find(tx.store.sys.Policies.Find(r.Policy)), session.OwnerOf(r.Owner)
-	tx.work += sessionCountWork + sessionHashWork*int64(len(r.Owner))
+	tx.work += 2*sessionLookupWork + sessionHashWork*int64(len(r.Owner))
 	if r.Block != nil {
 		x.block(t, owner, *r.Block)
 	}

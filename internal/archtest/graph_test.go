@@ -48,7 +48,6 @@ var dependencies = map[string][]string{
 	"github.com/prometheus/common":          nil,
 	"github.com/spf13/cobra":                {"cmd"},
 	"github.com/spf13/pflag":                {"cmd"},
-	"github.com/tidwall/btree":              {"store/session"},
 	"github.com/tidwall/redcon":             {"internal/redis/resp"},
 	"github.com/yuin/goldmark":              {"internal/ops/adminhttp"},
 	"github.com/zeebo/xxh3":                 {"store", "internal/command", "internal/redis/collection"},
@@ -61,8 +60,8 @@ var dependencies = map[string][]string{
 // packages of this module. The features that need more are added by internal/node/full.
 var light = []string{
 	"github.com/KimMachineGun/automemlimit", "github.com/dchest/siphash", "github.com/dustin/go-humanize",
-	"github.com/hashicorp/go-hclog", "github.com/hashicorp/raft", "github.com/tidwall/btree",
-	"github.com/tidwall/redcon", "github.com/zeebo/xxh3", "golang.org/x/crypto", "golang.org/x/sys",
+	"github.com/hashicorp/go-hclog", "github.com/hashicorp/raft", "github.com/tidwall/redcon",
+	"github.com/zeebo/xxh3", "golang.org/x/crypto", "golang.org/x/sys",
 }
 
 // core lists the packages of the deterministic core, whose results must depend only on the

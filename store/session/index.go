@@ -3,9 +3,7 @@ package session
 import (
 	"encoding/binary"
 	"slices"
-	"sort"
 
-	"github.com/tidwall/btree"
 	"github.com/zeebo/xxh3"
 )
 
@@ -39,9 +37,9 @@ func hashRecord[R record](rec R) uint64 {
 	return xxh3.Hash(appendRecord(buf[:0], rec))
 }
 
-// index is a sorted set of records in a copy-on-write B-tree. The zero index is empty.
+// index is a sorted set of records with a checksum and undo. The zero index is empty.
 type index[R record] struct {
-	tree *btree.BTreeG[R]
+	tree *tree[R]
 	sum  uint64 // sum of the records' hashes
 }
 
@@ -49,13 +47,13 @@ func (x *index[R]) len() int {
 	if x.tree == nil {
 		return 0
 	}
-	return x.tree.Len()
+	return x.tree.root.len
 }
 
 // ascend calls fn for each record that is not less than from, until fn returns false.
 func (x *index[R]) ascend(from R, fn func(rec R) bool) {
 	if x.tree != nil {
-		x.tree.Ascend(from, fn)
+		x.tree.root.ascend(&from, anyWord, fn)
 	}
 }
 
@@ -68,38 +66,31 @@ func (x *index[R]) seek(from R) (first R, ok bool) {
 	return first, ok
 }
 
-func (x *index[R]) last() (rec R, ok bool) {
-	if x.tree == nil {
-		return rec, false
-	}
-	return x.tree.Max()
-}
-
-// rank returns the number of records that are less than rec, in O(log² n) time.
+// rank returns the number of records that are less than rec.
 func (x *index[R]) rank(rec R) int {
-	return sort.Search(x.len(), func(i int) bool {
-		at, _ := x.tree.GetAt(i)
-		return !less(at, rec)
-	})
+	if x.tree == nil {
+		return 0
+	}
+	return x.tree.root.rank(&rec, anyWord)
 }
 
 // add adds a record that the index does not contain. log may be nil.
 func (x *index[R]) add(log *edits[R], rec R) {
 	if x.tree == nil {
-		x.tree = btree.NewBTreeGOptions(less[R], btree.Options{NoLocks: true})
+		x.tree = new(tree[R])
 	}
-	x.tree.Set(rec)
+	x.tree.change(rec, 1)
 	x.sum += hashRecord(rec)
 	if log != nil {
-		*log = append(*log, edit[R]{x.tree, rec, true})
+		*log = append(*log, edit[R]{x.tree, rec, 1})
 	}
 }
 
 // delete removes a record that the index contains.
 func (x *index[R]) delete(log *edits[R], rec R) {
-	x.tree.Delete(rec)
+	x.tree.change(rec, -1)
 	x.sum -= hashRecord(rec)
-	*log = append(*log, edit[R]{x.tree, rec, false})
+	*log = append(*log, edit[R]{x.tree, rec, -1})
 }
 
 // clone returns an independent copy in constant time.
@@ -107,7 +98,7 @@ func (x *index[R]) clone() index[R] {
 	if x.tree == nil {
 		return index[R]{}
 	}
-	return index[R]{x.tree.Copy(), x.sum}
+	return index[R]{x.tree.clone(), x.sum}
 }
 
 // checksum returns the sum of the records' hashes, either as cached or computed from scratch.
@@ -133,10 +124,7 @@ func (x *index[R]) encode(write func(b []byte)) {
 
 // decode reads n records in ascending order into an empty index.
 func (x *index[R]) decode(take func(n int) ([]byte, error), n uint64) error {
-	// Insertion in ascending order leaves the nodes half empty, so a third of the records are held
-	// back to fill them.
 	var rec, last R
-	var held []R
 	for i := range n {
 		b, err := take(len(rec) * wordSize)
 		if err != nil {
@@ -145,27 +133,20 @@ func (x *index[R]) decode(take func(n int) ([]byte, error), n uint64) error {
 		for j := range len(rec) {
 			rec[j] = binary.BigEndian.Uint64(b[j*wordSize:])
 		}
-		switch {
-		case i > 0 && !less(last, rec):
+		if i > 0 && !less(last, rec) {
 			return ErrMalformed
-		case i%3 == 0:
-			held = append(held, rec)
-		default:
-			x.add(nil, rec)
 		}
-		last = rec
-	}
-	for _, rec := range held {
 		x.add(nil, rec)
+		last = rec
 	}
 	return nil
 }
 
 // An edit is the addition or removal of one record.
 type edit[R record] struct {
-	tree  *btree.BTreeG[R]
+	tree  *tree[R]
 	rec   R
-	added bool
+	delta int // see tree.change
 }
 
 type edits[R record] []edit[R]
@@ -173,11 +154,7 @@ type edits[R record] []edit[R]
 // rollback reverts and discards all but the first n edits.
 func (log *edits[R]) rollback(n int) {
 	for _, e := range slices.Backward((*log)[n:]) {
-		if e.added {
-			e.tree.Delete(e.rec)
-		} else {
-			e.tree.Set(e.rec)
-		}
+		e.tree.change(e.rec, -e.delta)
 	}
 	log.truncate(n)
 }

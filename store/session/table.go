@@ -54,8 +54,8 @@ type Table struct {
 
 // Average memory usage of a record in bytes, including unused space in the tree.
 const (
-	wideBytes   = 74
-	narrowBytes = 28
+	wideBytes   = 56
+	narrowBytes = 22
 )
 
 func (s *Session) byKey() wide {
@@ -107,7 +107,7 @@ func (t *Table) Oldest(owner Owner, limit int) (list []Session) {
 	return list
 }
 
-// Count returns the number of an owner's sessions in O(log² n) time.
+// Count returns the number of an owner's sessions in O(log n) time.
 func (t *Table) Count(owner Owner) int {
 	const afterAnySince = 1 << 63
 	return t.byOwner.rank(wide{owner[0], owner[1], afterAnySince}) - t.byOwner.rank(wide{owner[0], owner[1]})

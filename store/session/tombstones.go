@@ -116,8 +116,8 @@ func (t *Table) Block(log *Log, owner Owner, until int64) { t.put(log, owner[1],
 
 // IsBlocked reports whether an owner is blocked at the given time (ms).
 func (t *Table) IsBlocked(owner Owner, now int64) bool {
-	last, ok := t.byAge.last() // saves a search if there are no blocks
-	return ok && fromAge(last).class() == block && t.HasTombstone(ID(owner[1]), owner, now)
+	_, anyBlocks := t.byAge.seek(newTombstone(0, Owner{}, block, 0).byAge()) // usually in the CPU cache
+	return anyBlocks && t.HasTombstone(ID(owner[1]), owner, now)
 }
 
 // expired returns a tombstone that has expired by the given time (ms).

@@ -25,7 +25,7 @@ local present = (redis.call('GET', KEYS[1]) or 'null') ~= 'null'
 return {t[1] * 1000 + math.floor(t[2] / 1000), present and 1 or 0, redis.call('EXISTS', KEYS[2])}`
 
 // sessionChurn begins and ends many sessions, so that tombstones are dropped if maxmemory is low.
-const sessionChurn = `for i = 1, 4000 do
+const sessionChurn = `for i = 1, 5000 do
 redis.call('SET', ARGV[1] .. i, '"churn"') redis.call('DEL', ARGV[1] .. i) end`
 
 // sessionsWorkload checks session policies. Each client logs in and keeps writing its session back,
