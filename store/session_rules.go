@@ -14,8 +14,8 @@ import (
 //  1. A session begins when a key gets an owner.
 //  2. It ends when the key is removed or gets another owner or none, and leaves a tombstone.
 //  3. While the tombstone is in effect, a write of the same owner or of an unreadable value removes
-//     the key, as does the creation of an anonymous hash. So does a write that would begin a session
-//     of a blocked owner.
+//     the key, as does the creation of an anonymous hash. So does a write that would begin a
+//     session of a blocked owner.
 //  4. A session expires at most MAXAGE after it began.
 //  5. If a new session puts its owner over MAXPEROWNER, the owner's oldest sessions are ended.
 //

@@ -34,7 +34,7 @@ func sections() []section {
 		{"memory", 0, 0, measureMemory},
 		{"connections", 10 * time.Second, 0, measureConnections},
 		{"streams", time.Second, 3, measureStreams},
-		{"policies", time.Second, 3, measurePolicies},
+		{"policies", time.Second, 11, measurePolicies},
 		{"failover", 0, 5, measureFailover},
 		{"partition", 10 * time.Second, 0, measurePartition},
 		{"expiry", 2 * time.Minute, 0, measureExpiry},
@@ -81,7 +81,7 @@ func parseSections(args []string, progress io.Writer) (chosen []section, o secti
 	flags.SetOutput(progress)
 	flags.StringVar(&o.path, "binary", "", "Holdfast binary to measure (default: build the current code)")
 	flags.DurationVar(&o.duration, "duration", 0, "duration of each measurement (default: depends on the section)")
-	flags.IntVar(&o.rounds, "rounds", 0, "number of measurements per system for throughput, streams and policies (default 3) and failover (default 5)")
+	flags.IntVar(&o.rounds, "rounds", 0, "number of measurements per system for throughput and streams (default 3), failover (5) and policies (11)")
 	flags.Float64Var(&o.scale, "scale", 1, "factor for the numbers of keys and idle connections; below 1, the results are marked as provisional")
 	flags.BoolVar(&o.save, "save", false, "save the results in docs/benchmarks and regenerate the tables and charts")
 	if err := flags.Parse(args[1:]); err != nil {
