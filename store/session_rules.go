@@ -133,9 +133,9 @@ func (x *sessionRules) end(t *session.Table, e entry, s *session.Session, cause 
 	}
 	t.End(x.edit(1), s, cause)
 	x.addTombstone(t, s.ID, s.Owner, cause)
-	if copyKey, ok := session.RackCopy(e.key()); ok { // a request in flight may be making that copy
-		x.tx.work += sessionHashWork * int64(len(copyKey))
-		x.addTombstone(t, session.IDOf(copyKey), s.Owner, cause)
+	if key := e.key(); session.IsRackKey(key) { // a request in flight may be making a copy
+		x.tx.work += sessionHashWork * int64(len(key))
+		x.addTombstone(t, session.RackCopyID(key), s.Owner, cause)
 	}
 }
 
@@ -316,20 +316,13 @@ func (x *sessionRules) admit(t *session.Table, e entry, key session.Key, v *valu
 
 // evadesMaxAge reports whether e is a copy that Rack has made of another of the owner's sessions.
 func (x *sessionRules) evadesMaxAge(t *session.Table, e entry, owner session.Owner) bool {
-	if t.Policy.MaxAge == 0 || !x.enforcing() {
-		return false
-	}
-	if _, isRack := session.RackCopy(e.key()); !isRack {
+	if t.Policy.MaxAge == 0 || !x.enforcing() || !session.IsRackKey(e.key()) {
 		return false
 	}
 	return slices.ContainsFunc(t.Oldest(owner, session.MaxBatch), func(s session.Session) bool {
-		original := x.tx.store.entryOf(t, &s)
-		if original.header == nil { // the command has removed it, which is yet to be evaluated
-			return false
-		}
-		copyKey, _ := session.RackCopy(original.key())
-		x.tx.work += sessionLookupWork + int64(len(copyKey))
-		return string(copyKey) == e.key()
+		x.tx.work += sessionLookupWork
+		original := x.tx.store.entryOf(t, &s) // missing if the same command has removed it
+		return original.header != nil && session.IsRackCopy(e.key(), original.key())
 	})
 }
 

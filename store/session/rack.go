@@ -6,18 +6,33 @@ import (
 	"strings"
 )
 
-// RackCopy returns the name of the key to which a client can make Rack, and therefore Rails, copy
-// the session in the given key. ok is false if Rack has not named the key.
-//
-// Rack stores a session under "2::" and the SHA-256 digest of its cookie. For the sake of older
-// sessions, it also looks up the cookie itself. A client that sends the stored ID as its cookie
-// therefore loads the session, and Rack saves it under the digest of that ID. Browsers never do so.
-func RackCopy(key string) (copyKey []byte, ok bool) {
-	const version, digestLength = "2::", 2 * sha256.Size
-	start := len(key) - digestLength - len(version)
-	if start < 0 || !strings.HasPrefix(key[start:], version) {
-		return nil, false
-	}
-	digest := sha256.Sum256([]byte(key[start:]))
-	return hex.AppendEncode([]byte(key[:len(key)-digestLength]), digest[:]), true
+// Rack, and therefore Rails, stores a session under "2::" and the SHA-256 digest of its cookie. For
+// the sake of older sessions, it also looks up the cookie itself. A client that sends the stored ID
+// as its cookie therefore loads the session, and Rack saves a copy under the digest of that ID.
+// Browsers never do so.
+const (
+	rackVersion      = "2::"
+	rackDigestLength = 2 * sha256.Size
+	rackIDLength     = len(rackVersion) + rackDigestLength
+)
+
+// IsRackKey reports whether a key name ends in a session ID as Rack stores it.
+func IsRackKey(key string) bool {
+	return len(key) >= rackIDLength && strings.HasPrefix(key[len(key)-rackIDLength:], rackVersion)
+}
+
+func appendRackDigest(b []byte, key string) []byte {
+	digest := sha256.Sum256([]byte(key[len(key)-rackIDLength:]))
+	return hex.AppendEncode(b, digest[:])
+}
+
+// RackCopyID returns the ID of the copy that Rack would make of a key. IsRackKey(key) must be true.
+func RackCopyID(key string) ID {
+	name := append(make([]byte, 0, len(key)), key[:len(key)-rackDigestLength]...)
+	return IDOf(appendRackDigest(name, key))
+}
+
+// IsRackCopy reports in constant time whether Rack has derived the name of key from original.
+func IsRackCopy(key, original string) bool {
+	return IsRackKey(original) && strings.HasSuffix(key, string(appendRackDigest(nil, original)))
 }
