@@ -145,9 +145,10 @@ func (m *policyModel) sessions(owner string) (names []string) {
 
 func (m *policyModel) maintain(scan bool) {
 	for name, k := range m.keys {
+		ts, ended := m.ended[[2]string{name, k.user}]
 		switch expired := k.expired(m.now); {
 		case !scan:
-		case expired && k.owner == "" && (m.now < m.blocks[k.user] || m.inEffect(m.ended[[2]string{name, k.user}])):
+		case expired && k.owner == "" && (m.now < m.blocks[k.user] || ended && m.inEffect(ts)):
 			delete(m.keys, name)
 		case expired:
 			m.begin(k)
