@@ -93,8 +93,8 @@ type op struct {
 	minPipeline int
 	// newKeys makes every command use a key that was not used before, and an empty value.
 	newKeys bool
-	// pair, if not nil, replaces build. It appends two commands that count as one, and is called
-	// anew for every request.
+	// pair, if not nil, replaces build. It is called for each request, and appends two commands
+	// that count as one.
 	pair func(b []byte, value string) []byte
 	// acknowledge, if not nil, appends the XACK for an entry; see load.consume.
 	acknowledge func(b []byte, id string) []byte
