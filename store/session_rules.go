@@ -165,7 +165,7 @@ func (x *sessionRules) setUnreadable(t *session.Table, key session.Key, unreadab
 	}
 }
 
-// ending ends the session of an entry that is about to expire or be evicted.
+// ending ends the session of an entry that has been removed or is about to be.
 func (x *sessionRules) ending(e entry, cause session.Cause) {
 	if t := x.tableFor(e); t != nil {
 		if s, found := x.lookup(t, e); found {
@@ -256,17 +256,15 @@ func (x *sessionRules) reset() {
 // session has begun.
 func (x *sessionRules) evaluate(w *keyWrite) (began bool) {
 	t, e := w.table, w.entry
+	if !e.linked {
+		// If the command has recreated the key, a later write covers it.
+		if e.keys.find(e.hash, aliasBytes(e.key())).header == nil {
+			x.ending(e, session.Deleted)
+		}
+		return false
+	}
 	s, found := x.lookup(t, e)
-	switch {
-	case !e.linked && e.keys.find(e.hash, aliasBytes(e.key())).header != nil:
-		return false // the command has recreated the key, so a later write covers it
-	case !e.linked && found:
-		x.end(t, e, &s, session.Deleted)
-		return false
-	case !e.linked:
-		x.setUnreadable(t, s.Key, false)
-		return false
-	case !w.ttlOnly:
+	if !w.ttlOnly {
 		v := x.readOwner(t, e)
 		if v.work > maxOwnerWork && x.enforcing() {
 			x.tx.Abort(resp.ErrSessionValue)
@@ -358,18 +356,13 @@ func (x *sessionRules) cap(t *session.Table, e entry, s *session.Session) bool {
 func (x *sessionRules) limitOwner(t *session.Table, e entry) {
 	begun, found := x.lookup(t, e)
 	limit := int(t.Policy.MaxPerOwner)
-	if !found {
+	if !found || t.Count(begun.Owner) <= limit {
 		return
 	}
-	list := t.Oldest(begun.Owner, limit+session.MaxBatch)
-	if len(list) <= limit {
-		x.tx.work += sessionRecordWork * int64(len(list))
-		return
-	}
-	live := x.dropExpired(t, list)
-	excess := len(live) - limit
+	live := x.dropExpired(t, t.Oldest(begun.Owner, limit+session.MaxBatch))
 	live = slices.DeleteFunc(live, func(s session.Session) bool { return s.Key == begun.Key })
-	x.endAll(t, live[:max(excess, 0)], session.MaxPerOwner)
+	excess := max(t.Count(begun.Owner)-limit, 0)
+	x.endAll(t, live[:min(len(live), excess, session.MaxBatch)], session.MaxPerOwner)
 }
 
 // dropExpired ends the sessions in list whose keys have expired, and returns the others.
