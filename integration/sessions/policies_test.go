@@ -368,6 +368,9 @@ func (f *policyFixture) hasEnded(t *testing.T, b busySession, deadline int64) bo
 	before := f.now(t)
 	status, _, err := b.browser.clone().post("/visit")
 	after, ended := f.now(t), status != http.StatusOK
+	if err != nil && b.site.isSpring() && strings.Contains(err.Error(), "the session was invalidated") {
+		err = nil // Spring Session fails if the key expires between loading and saving it
+	}
 	if err != nil || ended && after < deadline-expirySlack || !ended && before > deadline+expirySlack {
 		t.Fatalf("%s: status %d, error %v, from %d to %d ms after MAXAGE", b.site.Name, status, err, before-deadline, after-deadline)
 	}
