@@ -40,6 +40,7 @@ func TestWritesEvictToMakeSpace(t *testing.T) {
 	testkit.SkipIfRace(t)
 	const limit = 4 << 20
 	r := newLimited(t, "allkeys-lru", limit)
+	written := 0
 	for i := range 300 {
 		size, n := 300, 100
 		if i%50 == 49 {
@@ -50,9 +51,17 @@ func TestWritesEvictToMakeSpace(t *testing.T) {
 			reqs = append(reqs, set(fmt.Sprint("k", i, ".", k), strings.Repeat("v", size)))
 		}
 		r.submit(reqs...)
+		written += n
 		if used, slack := r.store.Used(), 2*int64(n*(size+300)); used > limit+slack {
 			t.Fatalf("after %d batches, keys use %d bytes", i+1, used)
 		}
+	}
+	if err := r.prop.Pause(t.Context()); err != nil { // no further evictions
+		t.Fatal(err)
+	}
+	// Eviction stops as soon as enough memory is free, so it overshoots by at most one value.
+	if used := r.store.Used(); used < limit/2 {
+		t.Errorf("keys use only %d bytes", used)
 	}
 	follower := newFSM(t)
 	follower.fsm.Apply(&raft.Log{Index: 1, Term: 1, Data: raftfsm.EstablishEntry(wall, "c1", settings)})
@@ -60,9 +69,8 @@ func TestWritesEvictToMakeSpace(t *testing.T) {
 		follower.fsm.Apply(l)
 	}
 	evicted := follower.fsm.Stats().Evicted
-	// About 10,300 small keys remain if the large values were all evicted.
-	if evicted < 19_000 || evicted > 30_000 {
-		t.Errorf("evicted %d keys of 29,406", evicted)
+	if left := follower.store.Stats(wall).Databases[0].Keys; int(evicted)+left != written {
+		t.Errorf("of %d keys, %d were evicted and %d remain", written, evicted, left)
 	}
 	if follower.fsm.Digest() != r.fsm.Digest() {
 		t.Error("the follower evicted different keys")
