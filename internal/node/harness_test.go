@@ -230,6 +230,18 @@ func (m *member) waitRole(want string) {
 		role, err := testkit.RoleInCluster(m.data())
 		return errors.Join(err, testkit.Check(role == want, "got %s", role))
 	})
+	m.waitRefresh()
+}
+
+// waitRefresh waits for a role change in progress to finish. A former master closes its client
+// connections once more after it has published its new role.
+func (m *member) waitRefresh() {
+	m.tb.Helper()
+	last := m.node.roles.LastRefresh()
+	m.node.roles.Notify()
+	testkit.Eventually(m.tb, soon, m.cfg.NodeID+" refreshes its role", func() error {
+		return testkit.Check(m.node.roles.LastRefresh() != last, "not yet")
+	})
 }
 
 // waitMaster waits until one node reports that it is master and all Sentinel ports agree, and
@@ -281,6 +293,9 @@ func waitHealthy(tb testing.TB, all []*member) *member {
 		}
 		return nil
 	})
+	for _, m := range all {
+		m.waitRefresh()
+	}
 	return master
 }
 
