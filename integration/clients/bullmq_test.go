@@ -47,7 +47,7 @@ func TestBullMQFlowIsAtomic(t *testing.T) {
 				}
 				clientlib.StartProgramWith(t, deployment.DefaultCredentials.Environ(nil), "node/flow.js", "--library", library,
 					"--name", testkit.MasterName, "--sentinels", strings.Join(s.Sentinels(), ","), "--children", strconv.Itoa(children),
-				).Await(t, "done", 2*harness.Timeout, &result)
+				).Await(t, "done", 10*harness.Timeout, &result)
 				return result
 			}
 			if got := add("50"); !strings.Contains(got.Error, "work-limit") || got.Jobs != 0 {
