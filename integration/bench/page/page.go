@@ -7,6 +7,7 @@ package page
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -134,9 +135,7 @@ func Stale(root string) (map[string]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if files[name], err = fillBlocks(string(text), o.tables); err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
-		}
+		files[name] = fillBlocks(string(text), o.tables)
 	}
 	maps.DeleteFunc(files, func(name, want string) bool {
 		got, err := os.ReadFile(filepath.Join(root, name)) //nolint:gosec // a file of the repository
@@ -166,13 +165,9 @@ func load(root string) (r Results, err error) {
 var block = regexp.MustCompile(`(?s)(<!-- bench: (\S+) -->\n).*?(<!-- end of bench -->)`)
 
 // fillBlocks replaces the contents of each generated block in a document.
-func fillBlocks(document string, tables map[string]string) (filled string, err error) {
-	filled = block.ReplaceAllStringFunc(document, func(old string) string {
+func fillBlocks(document string, tables map[string]string) string {
+	return block.ReplaceAllStringFunc(document, func(old string) string {
 		m := block.FindStringSubmatch(old)
-		if tables[m[2]] == "" {
-			err = fmt.Errorf("%s has no results for the table %q", resultsDir, m[2])
-		}
-		return m[1] + "\n" + tables[m[2]] + "\n" + m[3]
+		return m[1] + "\n" + cmp.Or(tables[m[2]], "Not measured yet.\n") + "\n" + m[3]
 	})
-	return filled, err
 }

@@ -65,8 +65,8 @@ func TestSaveReplacesOneSection(t *testing.T) {
 	write("README.md", "")
 	write("docs/choosing.md", "")
 	write("docs/performance.md", "<!-- bench: failover -->\n<!-- end of bench -->\nprose\n<!-- bench: partition -->\n<!-- end of bench -->\n")
-	if err := save("failover", Results{Failover: []Failover{{"a", []int64{900, 100, 200}}}}); err == nil {
-		t.Error("a table without results was accepted")
+	if err := save("failover", Results{Failover: []Failover{{"a", []int64{900, 100, 200}}}}); err != nil {
+		t.Fatal(err)
 	}
 	for _, lost := range []int{7, 8} {
 		if err := save("partition", Results{Partition: []Partition{{"b", 1000, lost}}}); err != nil {
