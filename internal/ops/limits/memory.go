@@ -41,9 +41,10 @@ type Memory struct {
 	// The remaining fields are owned by the Run goroutine.
 	meter *memlimit.Meter
 	gc    struct {
-		cycle uint64        // most recent cycle observed
-		data  int64         // lower bound on the dataset's share of the heap at that cycle
-		next  time.Duration // earliest clock.Mono time at which another GC may be forced
+		cycle     uint64        // most recent cycle observed
+		data      int64         // lower bound on the dataset's share of the heap at that cycle
+		next      time.Duration // earliest clock.Mono time at which another GC may be forced
+		allocated int64         // memlimit.Usage.Allocated at the previous call to releaseIfIdle
 	}
 	lastData int64 // the dataset's share of the heap at the previous measurement
 	peak     int64 // largest dataset size since the heap was last released
@@ -100,6 +101,13 @@ const (
 	// minShrinkage is how many bytes the dataset must shrink by before free heap pages are
 	// released.
 	minShrinkage = 32 << 20
+	// A node is idle if it allocates less than idleBytes within idleBeats heartbeats, which is about
+	// a second. It then releases the heap's spare memory, if that exceeds both minSpare bytes and
+	// 1/spareShare of the heap.
+	idleBeats  = 12
+	idleBytes  = 512 << 10
+	minSpare   = 8 << 20
+	spareShare = 32
 )
 
 // Beat signals that a heartbeat interval has passed. It does not block.
@@ -121,8 +129,21 @@ func (m *Memory) Run(ctx context.Context) error {
 		if beats%memoryBeats == 0 {
 			m.measure()
 		}
+		if beats%idleBeats == 0 && m.pacer != nil {
+			m.releaseIfIdle()
+		}
 	}
 	return nil
+}
+
+// releaseIfIdle returns the headroom for garbage to the operating system once the load has stopped.
+// The runtime would keep it indefinitely.
+func (m *Memory) releaseIfIdle() {
+	u := m.meter.Read()
+	if u.Allocated-m.gc.allocated < idleBytes && u.Spare > max(minSpare, u.Live/spareShare) {
+		debug.FreeOSMemory()
+	}
+	m.gc.allocated = u.Allocated
 }
 
 // reclaim returns unused memory to the operating system. It releases the Go heap's free pages
@@ -144,9 +165,9 @@ func (m *Memory) reclaim() {
 func (m *Memory) measure() {
 	limit := m.settings.Config().EffectiveMemoryLimit(m.machine)
 	m.limit.Store(limit)
-	inUse, slabs, data := m.inUse()
+	inUse, demand, data := m.inUse()
 	if m.pacer != nil {
-		m.pacer.Pace(inUse-slabs, slabs, limit)
+		m.pacer.Pace(demand, limit)
 	}
 	if limit == 0 {
 		m.state.SetCeiling(math.MaxInt64)
@@ -157,7 +178,7 @@ func (m *Memory) measure() {
 	slack := min(slots.Resident-slots.Allocated, limit/100*slackPercent)
 	full := limit/100*fullPercent + slack
 	// The last GC may have run during a large request, or data may be counted twice.
-	if now := clock.Mono(); inUse > full && inUse-slabs-m.lastData > limit/100*overcountPercent && now >= m.gc.next {
+	if now := clock.Mono(); inUse > full && inUse-demand.Slabs-m.lastData > limit/100*overcountPercent && now >= m.gc.next {
 		runtime.GC()
 		m.gc.next = now + gcPauseFactor*(clock.Mono()-now)
 		inUse, _, data = m.inUse()
@@ -188,10 +209,10 @@ func (m *Memory) setBudget(limit, full, data, overhead int64) {
 	m.state.SetMemoryBudget(store.MemoryBudget{Limit: limit, Capacity: max(limit-overhead, 1), MaxData: max(maxData, 0)})
 }
 
-// inUse returns the total memory that the process needs, the part of it that is in slabs, and the
-// size of the dataset. The heap is measured only at GC cycles, so an upper bound on the growth of
+// inUse returns the total memory that the process needs, its main parts, and the size
+// of the dataset. The heap is measured only at GC cycles, so an upper bound on the growth of
 // the large values since the last cycle is added to it.
-func (m *Memory) inUse() (all, slabs, data int64) {
+func (m *Memory) inUse() (all int64, d memlimit.Demand, data int64) {
 	data = m.state.Used()
 	need, heapData := m.meter.Read(), m.state.HeapUsed()
 	if need.Cycle != m.gc.cycle { // a GC cycle has run since the previous measurement
@@ -199,9 +220,10 @@ func (m *Memory) inUse() (all, slabs, data int64) {
 	}
 	m.lastData = heapData
 	// Copies of a large value share memory only until the next restart, so they count in full.
-	all = max(need.Slabs+max(need.Live+heapData-m.gc.data, heapData), data) + need.Other
+	d = memlimit.Demand{Heap: max(need.Live+heapData-m.gc.data, heapData), Values: heapData, Slabs: need.Slabs}
+	all = max(d.Slabs+d.Heap, data) + need.Other
 	m.used.Store(all)
-	return all, need.Slabs, data
+	return all, d, data
 }
 
 // Refusal returns the error for writes that add data, or nil if the master currently accepts them.

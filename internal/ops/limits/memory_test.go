@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"runtime/debug"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/config"
@@ -84,5 +85,22 @@ func TestSmallDeletionMakesRoom(t *testing.T) {
 	}
 	if low() {
 		t.Errorf("memory is still low after deleting 2%% of %d keys", keys)
+	}
+}
+
+// The heap's spare memory is released when the node is idle, but not while it is allocating.
+func TestSpareMemoryIsReleasedWhenIdle(t *testing.T) {
+	m := NewMemory(slog.New(slog.DiscardHandler), config.NewSettings(config.Default()), store.New(1), false, func() bool { return false })
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	garbage := make([][]byte, 4*minSpare/idleBytes)
+	for i := range garbage {
+		garbage[i] = make([]byte, idleBytes)
+	}
+	clear(garbage)
+	if m.releaseIfIdle(); m.meter.Read().Spare < 2*minSpare {
+		t.Error("memory was released under load")
+	}
+	if m.releaseIfIdle(); m.meter.Read().Spare > minSpare {
+		t.Errorf("an idle node keeps %d spare bytes", m.meter.Read().Spare)
 	}
 }

@@ -30,6 +30,7 @@ type Meter struct{ samples []metrics.Sample }
 const (
 	live = iota
 	cycles
+	allocs
 	total
 	objects // first heap class; Read subtracts all heap classes from the total to get Usage.Other
 	unused
@@ -43,6 +44,7 @@ func NewMeter() *Meter {
 	for i, name := range [...]string{
 		live:     "/gc/heap/live:bytes",
 		cycles:   "/gc/cycles/total:gc-cycles",
+		allocs:   "/gc/heap/allocs:bytes",
 		total:    "/memory/classes/total:bytes",
 		objects:  "/memory/classes/heap/objects:bytes",
 		unused:   "/memory/classes/heap/unused:bytes",
@@ -58,6 +60,11 @@ func NewMeter() *Meter {
 type Usage struct {
 	// Live is the heap size after the last garbage collection, in bytes.
 	Live int64
+	// Spare is the memory that the heap holds for garbage and in free pages, in bytes. It includes
+	// the objects allocated since the last garbage collection.
+	Spare int64
+	// Allocated is the total size of all heap allocations so far, in bytes.
+	Allocated int64
 	// Other is non-heap memory such as stacks, in bytes.
 	Other int64
 	// Slabs is the memory that package slab holds outside the Go runtime, in bytes.
@@ -77,5 +84,8 @@ func (m *Meter) Read() Usage {
 	}
 	other := value(total) - value(objects) - value(unused) - value(free) - value(released)
 	slabs, _ := slab.OffHeap()
-	return Usage{Live: value(live), Other: other, Slabs: slabs, Cycle: uint64(value(cycles))}
+	return Usage{
+		Live: value(live), Spare: value(objects) + value(free) - value(live), Allocated: value(allocs),
+		Other: other, Slabs: slabs, Cycle: uint64(value(cycles)),
+	}
 }

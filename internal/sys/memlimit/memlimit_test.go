@@ -41,23 +41,27 @@ func TestUsageExcludesGarbage(t *testing.T) {
 	}
 }
 
-// Slabs use up the runtime's share of the limit, and give a small heap more headroom.
-func TestPaceAccountsForSlabs(t *testing.T) {
+// Slabs use up the runtime's share of the limit, and the headroom for garbage hardly depends on where
+// the dataset is.
+func TestPaceAccountsForTheDataset(t *testing.T) {
 	const mib = 1 << 20
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	var p memlimit.Pacer
 	for _, c := range []struct {
-		live, slabs, limit int64
-		percent            int
-		runtimeLimit       int64
+		heap, values, slabs, limit int64
+		percent                    int
+		runtimeLimit               int64
 	}{
-		{10 * mib, 0, 1000 * mib, 100, 900 * mib},
-		{10 * mib, 600 * mib, 1000 * mib, 300, 300 * mib},
-		{128 * mib, 950 * mib, 1000 * mib, 50, 100 * mib},
-		{1000 * mib, 600 * mib, 0, 32, math.MaxInt64},
+		{10 * mib, 0, 0, 1000 * mib, 100, 900 * mib},
+		{10 * mib, 0, 600 * mib, 1000 * mib, 240, 300 * mib},
+		{11 * mib, 0, 600 * mib, 1000 * mib, 240, 300 * mib}, // too small a change
+		{128 * mib, 0, 950 * mib, 1000 * mib, 50, 100 * mib},
+		{1000 * mib, 0, 600 * mib, 0, 33, math.MaxInt64},
+		{120 * mib, 110 * mib, 0, 0, 20, math.MaxInt64},
+		{1000 * mib, 950 * mib, 0, 0, 5, math.MaxInt64},
 	} {
-		p.Pace(c.live, c.slabs, c.limit)
+		p.Pace(memlimit.Demand{Heap: c.heap, Values: c.values, Slabs: c.slabs}, c.limit)
 		percent := debug.SetGCPercent(c.percent)
 		if limit := debug.SetMemoryLimit(-1); percent != c.percent || limit != c.runtimeLimit {
 			t.Errorf("%+v: GOGC is %d and GOMEMLIMIT is %d", c, percent, limit)

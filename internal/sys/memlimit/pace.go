@@ -16,15 +16,17 @@ type Pacer struct {
 }
 
 const (
-	// smallHeap is the largest heap size for which Go's default GOGC of 100 is used.
-	smallHeap      = 64 << 20
-	defaultPercent = 100
-	minPercent     = 32
-	maxPercent     = 400
-	percentStep    = 5
-	// Slabs entitle the heap to 1/slabShare of their size as headroom, up to slabHeadroom.
-	slabShare    = 2
-	slabHeadroom = 32 << 20
+	// The heap apart from the dataset may grow by its own size up to smallHeap, as with Go's default
+	// GOGC, and by at least 1/otherShare of its size.
+	smallHeap  = 64 << 20
+	otherShare = 3
+	// The dataset entitles the heap to half its size as headroom, up to dataHeadroom.
+	dataHeadroom = 24 << 20
+	// A GOGC of minPercent suffices for a heap of values, which are large and have few pointers.
+	minPercent = 5
+	maxPercent = 400
+	// GOGC changes only if it is off by more than 1/tolerance, because setting it stops the world.
+	tolerance = 6
 	// runtimeShare is the percentage of the limit given to the Go runtime and the slabs; the rest
 	// is left for kernel overhead. The runtime always gets at least minRuntimeShare.
 	runtimeShare    = 90
@@ -32,30 +34,34 @@ const (
 	wholeInPercent  = 100
 )
 
-// Pace sets GOGC and GOMEMLIMIT based on the memory that the Go runtime needs, the memory in slabs
-// and the process memory limit (0 for none), all in bytes. It may block on a garbage collection.
+// Demand is the memory that the process needs, in bytes.
+type Demand struct {
+	Heap   int64 // live heap
+	Values int64 // the dataset's part of Heap, as estimated from the contents
+	Slabs  int64
+}
+
+// Pace sets GOGC and GOMEMLIMIT based on the demand and the process memory limit in bytes (0 for
+// none). It may block on a garbage collection.
 //
-// Larger heaps get a lower GOGC, because the process would otherwise need twice as much memory as
-// its data. This makes garbage collection more expensive, but large heaps are rarely collected. A
-// small heap beside a dataset in slabs gets a higher GOGC, or it would be collected constantly.
-func (p *Pacer) Pace(live, slabs, limit int64) {
-	if percent := percentFor(live, slabs); !p.KeepPercent && percent != p.percent {
+// The cost of a collection depends on the number of objects and pointers, to which the dataset
+// contributes little. The headroom for garbage is therefore almost independent of the dataset's
+// size, and of whether the dataset is in slabs or on the heap.
+func (p *Pacer) Pace(d Demand, limit int64) {
+	if percent := d.percent(); !p.KeepPercent && max(percent-p.percent, p.percent-percent) > percent/tolerance {
 		p.percent = percent
 		debug.SetGCPercent(percent)
 	}
-	if limit := runtimeLimit(slabs, limit); !p.KeepLimit && limit != p.limit {
+	if limit := runtimeLimit(d.Slabs, limit); !p.KeepLimit && limit != p.limit {
 		p.limit = limit
 		debug.SetMemoryLimit(cmp.Or(limit, math.MaxInt64))
 	}
 }
 
-func percentFor(live, slabs int64) int {
-	headroom := max(min(live, smallHeap), min(slabs/slabShare, slabHeadroom))
-	percent := int(defaultPercent * headroom / max(live, 1))
-	if percent > defaultPercent {
-		return min(percent, maxPercent) / defaultPercent * defaultPercent
-	}
-	return max(minPercent, percent/percentStep*percentStep)
+func (d Demand) percent() int {
+	other := d.Heap - d.Values - d.Values/8 // the allocator rounds sizes up by an eighth at most
+	headroom := max(min(other, smallHeap), other/otherShare, min(max(d.Heap, (d.Values+d.Slabs)/2), dataHeadroom))
+	return int(min(max(wholeInPercent*headroom/max(d.Heap, 1), minPercent), maxPercent))
 }
 
 // runtimeLimit returns the part of the limit that remains for the Go runtime. It changes in steps
