@@ -1,6 +1,11 @@
 package store
 
-import "github.com/holdfast/holdfast/internal/redis/collection"
+import (
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/sys/slab"
+)
 
 // There are three ways to open the collection in an entry:
 //
@@ -55,6 +60,9 @@ func (tx *Tx) replaceWork(e entry, v Value) int64 {
 	if v.tree != nil && e.keys.borrow(e.value).tree != nil && tx.undo.changed(e) {
 		return 0
 	}
+	if v.Copied() { // copying a hash to another slot takes no longer than copying a path
+		return min(v.storeWork(), treeWork)
+	}
 	return v.storeWork()
 }
 
@@ -78,8 +86,14 @@ func (b Borrower) body() (body collection.Body, seed uint64) {
 	return body.Borrow(), b.r.store.seeds.value
 }
 
-// Hash opens a hash.
-func (b Borrower) Hash() collection.Hash { return collection.HashOf(b.body()) }
+// Hash opens a hash. Its block can be much larger than that of other types, so it is not copied.
+func (b Borrower) Hash() collection.Hash {
+	var body collection.Body
+	if b.e != nil {
+		body = b.e.borrow().Body()
+	}
+	return collection.HashOf(body.Borrow(), b.r.store.seeds.value)
+}
 
 // List opens a list.
 func (b Borrower) List() collection.List { return collection.ListOf(b.body()) }
@@ -109,7 +123,14 @@ func (tx *Tx) Edit(e *Entry) Editor { return Editor{tx, e} }
 
 func (ed Editor) body() (body collection.Body, seed uint64) {
 	tx, e := ed.tx, ed.e
-	if e != nil {
+	switch {
+	case e == nil:
+	case e.Type() == TypeHash && e.value.size > 0:
+		body = e.borrow().Body()
+		tx.SpendTime(int64(len(body.Block)) / HashedPerWork)
+		tx.scratch = append(slices.Grow(tx.scratch[:0], slab.MaxSize), body.Block...)
+		body.Block = tx.scratch[:len(body.Block):slab.MaxSize] // a block that outgrows a slot must move
+	default:
 		body = e.unshared().Body()
 	}
 	if body.Tree != nil {
@@ -122,7 +143,8 @@ func (ed Editor) body() (body collection.Body, seed uint64) {
 	return body.Edit(&tx.undo.edits, copied), tx.store.seeds.value
 }
 
-// Hash opens a hash.
+// Hash opens a hash. A hash in a slab is changed in a buffer that the Tx reuses, so no key may be
+// looked up or changed until the handle's Body has been passed to Tx.Replace.
 func (ed Editor) Hash() collection.Hash { return collection.HashOf(ed.body()) }
 
 // List opens a list.

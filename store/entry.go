@@ -62,8 +62,8 @@ func (e *Entry) Key() string {
 	return e.keyString()
 }
 
-// Value returns the value, which is immutable. A value of up to MaxCopied bytes is copied, and the
-// copy is charged as work, so a command that reads many values must check Meter.Left as it goes.
+// Value returns the value, which is immutable. If Value.Copied is true, the copy is charged as
+// work, so a command that reads many values must check Meter.Left as it goes.
 func (e *Entry) Value() Value {
 	if tx := e.reader.tx; tx != nil && e.value.onHeap() {
 		tx.shareString(e.entry)

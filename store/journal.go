@@ -18,7 +18,7 @@ type ChangeKind uint8
 // Kinds of changes.
 const (
 	// ChangedKey means that Key in database DB changed from Before to After. If the key was
-	// removed, Before is set only if the value was too large to be copied; see MaxCopied.
+	// removed, Before is set only if the value was too large to be copied; see Value.Copied.
 	ChangedKey ChangeKind = iota
 	ChangedTTL            // only the ExpireTime of Key in database DB changed; the Values are not set
 	FlushedDB             // database DB was flushed

@@ -9,7 +9,7 @@ import (
 type Stats struct {
 	Databases  []DBStats  // indexed by database
 	UsedBytes  int64      // see Store.Used
-	Slabs      slab.Usage // memory that holds the keys and the values of up to MaxCopied bytes
+	Slabs      slab.Usage // memory that holds the keys and the small values; see Value.Copied
 	Compacting bool       // Compact is in the middle of a pass over some database
 	Scripts    *Scripts
 	Sessions   []session.Stats // one for each session policy, sorted by name

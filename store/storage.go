@@ -9,10 +9,15 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/slab"
 )
 
-// MaxCopied is the size in bytes of the largest string or single-block collection that is stored in
-// a slab. Such a value is copied whenever it enters or leaves the store. Larger values and
-// multi-block collections are on the Go heap and are shared instead.
-const MaxCopied = slab.MaxSize
+// MaxCopied is the size in bytes of the largest string that is stored in a slab; see Value.Copied.
+const MaxCopied = 8 << 10
+
+// Copied reports whether the value is stored in a slab, and is therefore copied whenever it enters
+// or leaves the store. That applies to short strings and to single-block collections that fit in a
+// slot. Other values are on the Go heap and are shared instead.
+func (v Value) Copied() bool {
+	return v.tree == nil && (v.size <= MaxCopied || v.typ != TypeString && v.size <= slab.MaxSize)
+}
 
 const (
 	headerSize = int(unsafe.Sizeof(header{}))
@@ -33,35 +38,36 @@ type storage struct {
 
 // storedValue is the form of a Value inside a slot.
 type storedValue struct {
-	ref      uint32 // a slab.Ref, an index into storage.large, or 0 for the empty string
-	size     uint16 // length of the contents in the slab
-	elements uint8  // number of elements of a collection in a slab
-	flags    uint8  // the Type, combined with flagTTLs and flagHeap
+	ref   uint32 // a slab.Ref, an index into storage.large, or 0 for the empty string
+	size  uint16 // length of the contents in the slab
+	flags uint16 // the Type, flagTTLs, flagHeap, and the number of elements in the slab
 }
 
 const (
-	flagTTLs = 1 << 6 // see Value.hasTTLs
-	flagHeap = 1 << 7 // the value is in storage.large
+	flagTTLs      = 1 << 4 // see Value.hasTTLs
+	flagHeap      = 1 << 5 // the value is in storage.large
+	elementsShift = 6
 )
 
-func (v storedValue) typ() Type     { return Type(v.flags &^ (flagTTLs | flagHeap)) }
+func (v storedValue) typ() Type     { return Type(v.flags % flagTTLs) }
 func (v storedValue) hasTTLs() bool { return v.flags&flagTTLs != 0 }
 func (v storedValue) onHeap() bool  { return v.flags&flagHeap != 0 }
 
 // put stores a value. It copies a small value and takes ownership of a large one.
 func (s *storage) put(v Value) storedValue {
-	stored := storedValue{flags: uint8(v.typ)}
+	stored := storedValue{flags: uint16(v.typ)}
 	if v.hasTTLs {
 		stored.flags |= flagTTLs
 	}
 	switch {
-	case v.tree != nil || v.size > MaxCopied:
+	case !v.Copied():
 		stored.ref = s.large.add(v)
 		stored.flags |= flagHeap
 	case v.size > 0:
 		ref := s.arena.Alloc(int(v.size))
 		copy(s.arena.Bytes(ref), v.Bytes())
-		stored.ref, stored.size, stored.elements = uint32(ref), uint16(v.size), uint8(v.elements)
+		stored.ref, stored.size = uint32(ref), uint16(v.size)
+		stored.flags |= uint16(v.elements) << elementsShift
 	}
 	return stored
 }
@@ -76,7 +82,7 @@ func (s *storage) borrow(stored storedValue) Value {
 	if stored.size > 0 {
 		v = StringValue(s.arena.Bytes(slab.Ref(stored.ref))[:stored.size])
 	}
-	v.typ, v.elements, v.hasTTLs = stored.typ(), uint32(stored.elements), stored.hasTTLs()
+	v.typ, v.elements, v.hasTTLs = stored.typ(), uint32(stored.flags>>elementsShift), stored.hasTTLs()
 	return v
 }
 
@@ -175,7 +181,7 @@ func (e entry) exportKey(b *buffer) string {
 // buffer carves many small copies out of a few allocations. A nil buffer allocates each separately.
 type buffer struct{ free []byte }
 
-const bufferSize = 4 * MaxCopied
+const bufferSize = 4 * slab.MaxSize
 
 func (b *buffer) clone(src []byte) []byte {
 	if b == nil {

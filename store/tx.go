@@ -17,7 +17,7 @@ type Tx struct {
 	rng        uint64 // generator state for Random64
 	events     []Event
 	undo       undo
-	appended   []byte // scratch buffer for Append
+	scratch    []byte // holds the value that Append or Editor.Hash is changing
 	held       heldMemory
 	journaling bool
 	changes    []Change
@@ -152,8 +152,8 @@ func (tx *Tx) Append(e *Entry, suffix []byte) {
 	old := e.borrow()
 	var longer []byte
 	if int(old.size)+len(suffix) <= MaxCopied {
-		tx.appended = append(append(tx.appended[:0], old.Bytes()...), suffix...)
-		longer = tx.appended
+		tx.scratch = append(append(tx.scratch[:0], old.Bytes()...), suffix...)
+		longer = tx.scratch
 	} else {
 		longer = append(old.withCapacity(), suffix...)
 	}

@@ -45,6 +45,12 @@ func TestMemoryOfValues(t *testing.T) {
 		{"hash of 650 B", keys, 860, func(i, round int) [][]string {
 			return [][]string{append([]string{"HSET", key(i)}, numbered(6, "attribute%d", strings.Repeat(strconv.Itoa(round), 98))...)}
 		}},
+		{"hash of 5 kB", keys / 2, 5550, func(i, round int) [][]string {
+			return [][]string{append([]string{"HSET", key(i)}, numbered(5, "attribute%d", strings.Repeat(strconv.Itoa(round), 1000))...)}
+		}},
+		{"stream entry of 100 B", 5 * keys, 127, func(i, round int) [][]string {
+			return [][]string{{"XADD", "stream", "*", "data", fmt.Sprintf("%0100d", i)}}[round:]
+		}},
 		{"set of 20 IDs", keys, 860, func(i, round int) [][]string {
 			ids := func(round int) []string { return numbered(20, fmt.Sprintf("%030x", 2*i+round)+"%d") }
 			return [][]string{append([]string{"SADD", key(i)}, ids(round)...), append([]string{"SREM", key(i)}, ids(0)...)}[:1+round]
@@ -71,6 +77,36 @@ func TestMemoryOfValues(t *testing.T) {
 			t.Errorf("%s: uses %d bytes, want at most %d; MEMORY USAGE reports %d", shape.name, each, shape.budget, reported)
 		}
 		m.store.Close()
+	}
+}
+
+// A reply keeps its contents although the slot and the buffer that held the hash are reused.
+func TestRepliesDoNotAliasSmallHashes(t *testing.T) {
+	for _, size := range []int{10, 5000, store.MaxCopied + 1, slab.MaxSize - 20, slab.MaxSize} {
+		for _, read := range [][]string{{"HGET", "h", "f"}, {"HVALS", "h"}, {"HGETEX", "h", "EX", "9", "FIELDS", "1", "f"}} {
+			m, value := newMemory(t, 2), strings.Repeat("a", size)
+			m.run("", byteArgs([]string{"HSET", "h", "f", value}))
+			reply := m.run("", byteArgs(read))
+			for range 3 {
+				m.run("", byteArgs([]string{"HSET", "h", "f", strings.Repeat("b", size)}))
+			}
+			if !strings.Contains(string(reply.Append(nil, 2)), value) {
+				t.Errorf("%s of %d bytes: the reply changed to %.40q", read[0], size, reply.Append(nil, 2))
+			}
+		}
+	}
+}
+
+// A hash that outgrows its slot does not keep a reference to the buffer in which it was changed.
+func TestGrownHashKeepsItsFields(t *testing.T) {
+	m, value := newMemory(t, 2), strings.Repeat("a", slab.MaxSize/2)
+	for _, args := range [][]string{
+		{"HSET", "h", "f", value}, {"HSET", "h", "g", value}, {"HSET", "other", "f", strings.ToUpper(value)}, {"HSET", "other", "g", ""},
+	} {
+		m.run("", byteArgs(args))
+	}
+	if got := m.run("", byteArgs([]string{"HGET", "h", "f"})).Bytes(); string(got) != value {
+		t.Errorf("the field changed to %.40q", got)
 	}
 }
 

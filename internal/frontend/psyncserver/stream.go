@@ -93,7 +93,7 @@ func retainedBytes(c *store.Change) int64 {
 	if len(was) > 0 && len(is) > 0 && &was[0] == &is[0] {
 		return 0
 	}
-	if len(is) <= store.MaxCopied {
+	if c.After.Value.Copied() {
 		return weight(&c.Before.Value) + int64(len(is))
 	}
 	return weight(&c.Before.Value)

@@ -61,7 +61,7 @@ func (h *Hash) SetAll(pairs [][]byte) (added int) {
 	if len(pairs)/2 > MaxSmallFields {
 		h.sort()
 	}
-	if h.linear || h.t.few(len(pairs)/2) {
+	if h.t.linear || h.t.few(len(pairs)/2) {
 		for pair := range slices.Chunk(pairs, 2) {
 			h.Set(Field{Name: pair[0], Value: pair[1]})
 		}
@@ -78,7 +78,7 @@ func (h *Hash) SetAll(pairs [][]byte) (added int) {
 // DeleteAll removes fields and returns how many existed.
 func (h *Hash) DeleteAll(names [][]byte) (deleted int) {
 	before := h.Len()
-	if h.linear || h.t.few(len(names)) {
+	if h.t.linear || h.t.few(len(names)) {
 		for _, name := range names {
 			h.Delete(name)
 		}

@@ -14,7 +14,11 @@ func TestBatchesMatchIndividualChanges(t *testing.T) {
 	var hash, set, sorted Body
 	same := func(what string, got, want Body) {
 		t.Helper()
-		if check(t, what, got); got.Len != want.Len || got.Hash(seed) != want.Hash(seed) || got.Size() != want.Size() {
+		verify := check
+		if what == "hash" {
+			verify = checkHash
+		}
+		if verify(t, what, got); got.Len != want.Len || got.Hash(seed) != want.Hash(seed) || got.Size() != want.Size() {
 			t.Fatalf("the %s differs: %d elements, want %d", what, got.Len, want.Len)
 		}
 	}

@@ -18,6 +18,13 @@ const (
 // fits reports whether n elements with the given total packed size fit in one block.
 func fits(n, size int) bool { return n <= 1 || n <= maxElements && size <= maxBytes }
 
+// MaxFlatHash is the size in bytes of the largest small hash that is stored as one block, although
+// it exceeds the limits above. A tree would add 4 to 15% to its size, and has to be on the Go heap.
+// Copying the block for every change takes a few microseconds at most.
+const MaxFlatHash = 16 << 10
+
+func fitsFlat(n, size int) bool { return n <= MaxSmallFields && size <= MaxFlatHash }
+
 // joinable reports whether adjacent blocks with these totals should be merged.
 func joinable(n, size int) bool { return n <= maxElements*3/4 && size <= maxBytes*3/4 }
 
@@ -70,7 +77,7 @@ func spliceBlock(dst, src []byte, a, b int, e *element) []byte {
 }
 
 // MaxRetainCopy is the length of the longest slice that Retain copies.
-const MaxRetainCopy = 2 * maxBytes
+const MaxRetainCopy = MaxFlatHash
 
 // Retain takes a name, value or item returned by any handle, and returns a slice with the same
 // contents that no later change affects. The result is a copy, unless b is longer than

@@ -118,9 +118,12 @@ func (t *tree) body() Body {
 	stamp, edit := t.stamp, t.edit
 	root := t.seal()
 	b := Body{Len: root.n, HasTTLs: root.expiry != 0}
-	if root.node == nil {
+	switch {
+	case root.node == nil:
 		b.Block = root.block
-	} else {
+	case t.kind == fields && fitsFlat(root.n, root.bytes):
+		b.Block = root.concat()
+	default:
 		b.Tree = &Tree{elements: root, stamp: stamp, floor: edit.floor, log: edit.log}
 		if edit.log == nil {
 			b.Tree.shared.Store(true)

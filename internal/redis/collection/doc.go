@@ -1,9 +1,10 @@
 // Package collection implements the aggregate value types: hashes, lists, sets, sorted sets and
 // streams. It is independent of keys, commands and clocks.
 //
-// A collection is a sequence of elements in packed blocks. A small collection is a single block. In
-// a larger one, the blocks are the leaves of a B+ tree in which every subtree records its element
-// count, byte size, content hash and earliest expire time.
+// A collection is a sequence of elements in packed blocks. A small collection is a single block,
+// which can be larger for a hash; see MaxFlatHash. In a larger collection, the blocks are the leaves
+// of a B+ tree in which every subtree records its element count, byte size, content hash and
+// earliest expire time.
 //
 // # Handles
 //

@@ -51,7 +51,7 @@ func TestEditsMatchModel(t *testing.T) {
 			defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 			m := &editModel{t: t, rnd: testkit.Rand(t), kind: k, unreadable: unreadable[:10]}
 			m.commit()
-			for _, m.limit = range []int{70, 3, 300, 3000, 100, 1500} {
+			for _, m.limit = range []int{70, 3, 300, 3000, 100, 1500, MaxSmallFields} {
 				for range len(phases()) * 150 {
 					m.step()
 				}
@@ -245,7 +245,11 @@ func (m *editModel) interrupt() {
 
 func (m *editModel) verify(what string, v version) {
 	m.t.Helper()
-	check(m.t, what, v.body)
+	if m.kind == fields {
+		checkHash(m.t, what, v.body)
+	} else {
+		check(m.t, what, v.body)
+	}
 	if got, want := contents(v.body), contents(v.model); !bytes.Equal(got, want) || v.body.Hash(seed) != v.model.Hash(seed) {
 		m.t.Fatalf("%s differs from its model: %d bytes, want %d", what, len(got), len(want))
 	}

@@ -9,10 +9,7 @@ import "iter"
 // stay in that order, and handles opened from then on append new fields. Any order is valid for a
 // small hash, so a Body does not need to record its history.
 type Hash struct {
-	t tree
-	// linear is set if the hash has been small since the handle was opened. It is never set again,
-	// so a handle sorts the fields at most once.
-	linear bool
+	t      tree
 	sorted bool // see Sorted
 }
 
@@ -36,7 +33,7 @@ type Field struct {
 // HashOf returns a handle to the hash stored in b.
 func HashOf(b Body, seed uint64) (h Hash) {
 	h.t = open(b, fields, seed)
-	h.linear = h.Small()
+	h.t.linear = h.Small()
 	return h
 }
 
@@ -55,10 +52,10 @@ func (h *Hash) Sorted() bool { return h.sorted }
 
 // sort puts the fields in the order of a large hash. It does not modify the old blocks.
 func (h *Hash) sort() {
-	if !h.linear {
+	if !h.t.linear {
 		return
 	}
-	h.linear, h.sorted = false, true
+	h.t.linear, h.sorted = false, true
 	l := loader{t: &h.t, elems: make([]pending, 0, h.Len())}
 	h.t.root.forward(0, func(elem []byte) bool {
 		l.addRef(elem, false)
@@ -71,7 +68,7 @@ func (h *Hash) sort() {
 // find returns the index and the element of the named field. If there is no such field, it returns
 // the index at which to insert it, and nil.
 func (h *Hash) find(name []byte) (position int, elem []byte) {
-	if h.linear {
+	if h.t.linear {
 		return h.t.root.findField(name)
 	}
 	return h.t.search(h.t.hash(name), name)
@@ -142,7 +139,7 @@ func (h *Hash) All() iter.Seq[Field] {
 // small hash ends in one call, regardless of count.
 func (h *Hash) Scan(cursor uint64, count int, fn func(f Field)) uint64 {
 	visit := func(elem []byte) { fn(fieldOf(elem)) }
-	if !h.linear {
+	if !h.t.linear {
 		return h.t.scan(cursor, count, visit)
 	}
 	h.t.root.forward(0, func(elem []byte) bool {
@@ -160,7 +157,7 @@ func (h *Hash) Set(f Field) (added bool) {
 	i, old := h.find(f.Name)
 	var head [24]byte
 	e := element{appendFieldHeader(head[:0], &f), f.Name, f.Value}
-	if h.linear && !h.staysSmall(old, &e) {
+	if h.t.linear && !h.staysSmall(old, &e) {
 		h.sort()
 		i, old = h.find(f.Name)
 	}

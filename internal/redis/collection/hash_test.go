@@ -102,7 +102,7 @@ func TestHashesCanBeRebuiltAcrossTheLimits(t *testing.T) {
 				patched.Set(f)
 			}
 			for how, b := range map[string]Body{"Set": inserted.Body(), "Load": loaded.Body(), "HashChanges": patched.Body()} {
-				if check(t, how, b); b.Hash(seed) != body.Hash(seed) || b.Size() != body.Size() {
+				if checkHash(t, how, b); b.Hash(seed) != body.Hash(seed) || b.Size() != body.Size() {
 					t.Fatalf("%d fields, step %d: %s gives %q, want %q", n, step, how, fieldNames(b), fieldNames(body))
 				}
 			}

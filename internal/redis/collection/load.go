@@ -17,8 +17,8 @@ func (h *Hash) Load(fields iter.Seq[Field]) (unique bool) {
 		l.addField(&f)
 		size += (&element{l.elems[len(l.elems)-1].data}).packedSize()
 	}
-	h.linear = small(len(l.elems), size)
-	l.keepOrder = h.linear
+	h.t.linear = small(len(l.elems), size)
+	l.keepOrder = h.t.linear
 	return l.fill()
 }
 

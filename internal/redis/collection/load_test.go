@@ -34,7 +34,11 @@ func TestLoadMatchesIndividualInserts(t *testing.T) {
 		}
 		for i, pair := range [][2]Body{{h.Body(), h2.Body()}, {s.Body(), s2.Body()}, {z.Body(), z2.Body()}} {
 			one, other := pair[0], pair[1]
-			check(t, fmt.Sprint("collection ", i), other)
+			if i == 0 {
+				checkHash(t, "hash", other)
+			} else {
+				check(t, fmt.Sprint("collection ", i), other)
+			}
 			if one.Len != other.Len || one.Hash(seed) != other.Hash(seed) || one.Size() != other.Size() || one.HasTTLs != other.HasTTLs {
 				t.Fatalf("collection %d with %d elements differs from the one built by inserts", i, n)
 			}

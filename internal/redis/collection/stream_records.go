@@ -59,6 +59,8 @@ func splitRecord(elem []byte) (key, value []byte) {
 	return key, value
 }
 
+func isEntry(elem []byte) bool { return records.name(elem)[0] < tagState }
+
 // find returns the position of the first record at or after key, and its value if it has that key.
 func (t *tree) find(key []byte) (position int, value []byte, found bool) {
 	position, elem := t.search(keyPrefix(key), key)

@@ -18,6 +18,9 @@ type tree struct {
 	stamp stamp
 	mode  mode
 	edit  edit // set only in mode editing
+	// linear is set for a hash that has been small since the handle was opened. It is never set
+	// again, so a handle sorts the fields at most once.
+	linear bool
 }
 
 // subtree is either a block or an inner node. Modifying a subtree sets its power field to 0, which
@@ -42,7 +45,7 @@ func (t *tree) splice(from, to int, e *element) {
 	if t.patch(from, to, e) {
 		return
 	}
-	if from == to && t.root.isSingleLarge() {
+	if from == to && t.root.isSingleLarge() && !t.flat() {
 		t.growRoot()
 	}
 	t.change(&t.root, from, to, e)
@@ -128,7 +131,12 @@ func (t *tree) changeBlock(s *subtree, from, to int, e *element) {
 
 // isSingleLarge reports whether the subtree is a block holding one large element. Such a block is
 // not copied when an adjacent element is inserted.
-func (s *subtree) isSingleLarge() bool { return s.node == nil && s.bytes > maxBytes }
+func (s *subtree) isSingleLarge() bool { return s.node == nil && s.n == 1 && s.bytes > maxBytes }
+
+// flat reports whether the root is a block that need not be split; see MaxFlatHash.
+func (t *tree) flat() bool {
+	return t.linear && t.root.node == nil && fitsFlat(t.root.n, t.root.bytes)
+}
 
 // recount updates the node fields that must never be stale: element count, size and sort key.
 func (s *subtree) recount() {
@@ -152,7 +160,7 @@ func (s *subtree) overfull() bool {
 // rebalanceRoot adjusts the tree's height. Whether the result is a single block depends only on the
 // contents.
 func (t *tree) rebalanceRoot() {
-	for t.root.overfull() {
+	for t.root.overfull() && !t.flat() {
 		t.growRoot()
 	}
 	for t.root.node != nil && len(t.root.node.children) == 1 {
@@ -161,9 +169,14 @@ func (t *tree) rebalanceRoot() {
 	if t.root.node == nil || !fits(t.root.n, t.root.bytes) {
 		return
 	}
-	block := newBlock(t.root.bytes, 0)[:0]
-	t.root.blocks(func(part []byte, _ int) { block = append(block, part...) })
-	t.root = subtree{summary: summary{n: t.root.n, bytes: t.root.bytes}, block: block, stamp: t.stamp}
+	t.root = subtree{summary: summary{n: t.root.n, bytes: t.root.bytes}, block: t.root.concat(), stamp: t.stamp}
+}
+
+// concat returns a new block with all elements of the subtree.
+func (s *subtree) concat() []byte {
+	block := newBlock(s.bytes, 0)[:0]
+	s.blocks(func(part []byte, _ int) { block = append(block, part...) })
+	return block
 }
 
 func (t *tree) growRoot() {
@@ -195,7 +208,8 @@ func (t *tree) rebalance(n *node, from, to int) {
 	}
 }
 
-// split removes and returns the second half of a subtree.
+// split removes and returns the second half of a subtree. A block keeps as many stream entries as
+// fit, because no entry will ever be inserted among them.
 func (t *tree) split(s *subtree) (half subtree) {
 	half.stamp = t.stamp
 	if s.node != nil {
@@ -207,9 +221,13 @@ func (t *tree) split(s *subtree) (half subtree) {
 		return half
 	}
 	left, at := 0, 0
-	for left < s.n-1 && (left == 0 || 2*at < len(s.block)) {
-		at += skip(s.block[at:], 1)
-		left++
+	for ; left < s.n-1; left++ {
+		elem, rest := first(s.block[at:])
+		end := len(s.block) - len(rest)
+		if left > 0 && 2*at >= len(s.block) && (t.kind != records || !isEntry(elem) || !fits(left+1, end)) {
+			break
+		}
+		at = end
 	}
 	half.summary, half.block = summary{n: s.n - left, bytes: s.bytes - at}, slices.Clone(s.block[at:])
 	s.summary, s.block, s.stamp = summary{n: left, bytes: at}, slices.Clone(s.block[:at]), t.stamp

@@ -38,6 +38,17 @@ func check(t *testing.T, name string, b Body) {
 	}
 }
 
+// checkHash is like check, but expects a single block if and only if the hash can be flat.
+func checkHash(t *testing.T, name string, b Body) {
+	t.Helper()
+	if b.Tree != nil && fitsFlat(b.Len, b.Tree.elements.bytes) {
+		t.Fatalf("%s: tree with %d fields, %d bytes should be flat", name, b.Len, b.Tree.elements.bytes)
+	}
+	if b.Tree != nil || !fitsFlat(b.Len, len(b.Block)) {
+		check(t, name, b)
+	}
+}
+
 func checkSubtree(t *testing.T, name string, s *subtree, root bool) (height int) {
 	t.Helper()
 	var sum summary
@@ -149,7 +160,7 @@ func TestHashMatchesModel(t *testing.T) {
 			}
 			body = h.Body()
 		}
-		check(t, fmt.Sprint("phase ", phase), body)
+		checkHash(t, fmt.Sprint("phase ", phase), body)
 		same(body, model)
 		if phase > 0 {
 			same(old, before)

@@ -39,7 +39,7 @@ func (a *Arena) Move(r Ref) Ref {
 }
 
 // trimSlabs is the number of slabs that one call to Trim releases, which takes about 200 µs.
-const trimSlabs = 16
+const trimSlabs = 8
 
 // Trim returns some of the empty slabs to the operating system, and reports whether any remain.
 func (a *Arena) Trim() (more bool) {

@@ -10,7 +10,7 @@ import (
 )
 
 // regionSize is the size of each mapping. Pages use no memory until they are written.
-const regionSize = 64 * slabSize
+const regionSize = 32 * slabSize
 
 var pageSize = int32(unix.Getpagesize())
 

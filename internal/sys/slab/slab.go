@@ -17,13 +17,13 @@ import (
 // Size limits in bytes.
 const (
 	// MaxSize is the size of the largest slot.
-	MaxSize = 8 << 10
+	MaxSize = 16 << 10
 	// MaxArena is the total size of the slabs that the Refs of one Arena can address.
 	MaxArena = (1<<(32-slotBits) - 1) * slabSize
 
 	minSize  = 32
-	slabSize = 64 << 10 // a multiple of every supported page size
-	slotBits = 11       // enough for slabSize/minSize slots
+	slabSize = 128 << 10 // a multiple of every supported page size
+	slotBits = 12        // enough for slabSize/minSize slots
 )
 
 // Ref identifies a slot in an Arena. The zero Ref identifies no slot.

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/slab"
 )
 
-const slabSize = 64 << 10
+const slabSize = 128 << 10
 
 func newArena(t *testing.T) *slab.Arena {
 	t.Helper()
