@@ -142,9 +142,9 @@ BENCH ?= .
 BENCHCOUNT ?= 6
 REF ?= HEAD
 
-bench: install-base ## run the Go benchmarks, then compare Holdfast with Redis and Valkey and update docs/performance.md
+bench: install-base install-oracles ## run the Go benchmarks, then compare Holdfast with Redis and Valkey and update docs/performance.md
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
-	$(GO) run ./integration/bench all -save
+	HOLDFAST_FULL=1 $(GO) run ./integration/bench all -save
 
 bench-latency: install-base install-libraries ## check outages and delays of real processes against their limits, on an idle machine
 	$(FULL) -p 1 -timeout 0 -run '^$$' -bench '$(BENCH)' -benchtime 1x ./integration/...

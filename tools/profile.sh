@@ -7,5 +7,5 @@ cd "$(dirname "$0")/.."
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 go build -trimpath -tags profile -o "$dir/holdfast" ./cmd/holdfast
-PROFILES=$dir go run ./integration/bench -binary "$dir/holdfast" -systems holdfast -rounds 1 -keys 20000 -duration 5s
+PROFILES=$dir go run ./integration/bench -binary "$dir/holdfast" -systems holdfast -rounds 1 -scale 0.2 -duration 5s
 go tool pprof -proto -output cmd/holdfast/default.pgo "$dir"/*.pprof

@@ -5,9 +5,11 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"net/netip"
+	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -15,165 +17,120 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// delayProxy is a TCP proxy that adds latency between the nodes of a cluster. It stands in for
-// netem, which some kernels lack. It runs on a single thread to leave the CPUs to the nodes, and
-// waits in ppoll because Go timers round short delays up to a millisecond.
-type delayProxy struct {
-	delay   time.Duration // added in each direction
-	ports   []int         // proxy port of each node
-	targets []string      // Raft address of each node
-	stopped atomic.Bool
+// maxPacket is the MTU between hosts. Large packets take the place of segmentation offload, without
+// which the delay line would need much of the CPU time.
+const maxPacket = 65000
 
-	polls []unix.PollFd // one listener per node, followed by the connected sockets
-	peer  []int         // maps each index in polls to the socket it forwards to
+// delayLine delays the IP packets between hosts, which reach it through a TUN device on each host.
+// It stands in for netem, which some kernels lack.
+type delayLine struct {
+	delay time.Duration // in each direction
+	addrs []netip.Addr  // by host
+	polls []unix.PollFd // by host
 	queue []packet      // sorted by due time, because the delay is constant
 }
 
-// packet is data that is waiting to be delivered to the socket at index "to" in polls.
 type packet struct {
-	to   int
-	data []byte // nil if the sender closed the connection
-	due  time.Duration
+	to   int // host
+	data []byte
+	due  time.Time
 }
 
-const stopCheckInterval = 100 * time.Millisecond
-
-// newDelayProxy returns a proxy with one listener for each of size nodes. roundTrip is the sum of
-// the delays that it adds in the two directions.
-func newDelayProxy(h *host, size int, roundTrip time.Duration) *delayProxy {
-	d := &delayProxy{delay: roundTrip / 2, peer: make([]int, size)}
-	for port := testkit.Ports(h); len(d.ports) < size; port++ {
-		fd, err := listen(port)
-		if err != nil {
-			h.Fatal(err)
-		}
-		d.ports, d.polls = append(d.ports, port), append(d.polls, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
+// newDelayedNetwork returns a network that adds roundTrip to the round-trip time between its hosts,
+// but not to that between this process and a host. It requires a sandbox, and lasts until the
+// process exits.
+func newDelayedNetwork(h *host, roundTrip time.Duration) *testkit.Network {
+	network, d := testkit.NewNetwork(h, nodes), &delayLine{delay: roundTrip / 2}
+	for i := range nodes {
+		d.addrs = append(d.addrs, netip.MustParseAddr(network.Host(i).Addr()))
 	}
-	return d
+	for i := range nodes {
+		h.must(network.Host(i).Do(func() error { return d.attach(h, d.addrs[i]) }))
+	}
+	go d.run()
+	return network
 }
 
-func listen(port int) (int, error) {
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+// attach creates a TUN device in the current network namespace, whose address is self, and routes
+// the packets for the other hosts through that device.
+func (d *delayLine) attach(h *host, self netip.Addr) error {
+	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return -1, err
+		return fmt.Errorf("open /dev/net/tun: %w", err)
 	}
-	// Connections of the port's previous user may still be in TIME_WAIT.
-	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
-		return -1, err
+	d.polls = append(d.polls, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
+	device, _ := unix.NewIfreq("delay") // fails only for a long name
+	device.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
+	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, device); err != nil {
+		return fmt.Errorf("create a TUN device: %w", err)
 	}
-	if err := unix.Bind(fd, &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		return -1, err
-	}
-	return fd, unix.Listen(fd, 64)
-}
-
-// peers returns the proxy addresses in the format of the peers directive.
-func (d *delayProxy) peers() string {
-	list := make([]string, len(d.ports))
-	for i, port := range d.ports {
-		list[i] = fmt.Sprintf("n%d=%s", i+1, testkit.Loopback(port))
-	}
-	return strings.Join(list, ",")
-}
-
-// open starts forwarding traffic to nodes. The proxy stops when h is closed.
-func (d *delayProxy) open(h *host, nodes []*testkit.Node) {
-	for _, n := range nodes {
-		d.targets = append(d.targets, testkit.Loopback(n.RaftPort))
-	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		d.run()
-	}()
-	h.Cleanup(func() {
-		d.stopped.Store(true)
-		<-done
-	})
-}
-
-func (d *delayProxy) run() {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread() // if the thread exited, the servers that it started would be killed
-	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
-	buf := make([]byte, readBytes)
-	for !d.stopped.Load() {
-		timeout := unix.NsecToTimespec(int64(d.deliver()))
-		if _, err := unix.Ppoll(d.polls, &timeout, nil); err != nil {
-			continue // interrupted by a signal
+	script := fmt.Sprintf("link set delay mtu %d up\n", maxPacket)
+	for _, addr := range d.addrs {
+		if addr != self {
+			script += fmt.Sprintf("route add %v dev delay src %v\n", addr, self)
 		}
-		for i := range d.polls {
-			switch {
-			case d.polls[i].Revents == 0:
-			case i < len(d.targets):
-				d.accept(i)
-			default:
-				d.receive(i, buf)
+	}
+	cmd := exec.CommandContext(h.Context(), "ip", "-batch", "-")
+	cmd.Stdin, cmd.Stderr = strings.NewReader(script), h.out
+	return cmd.Run()
+}
+
+// run forwards packets forever. It waits in ppoll, because Go timers round short delays up to a
+// millisecond.
+func (d *delayLine) run() {
+	runtime.LockOSThread()
+	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
+	// A real network does not wait for a CPU. Without the privilege, the delay grows under load.
+	_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), -20)
+	buf := make([]byte, maxPacket)
+	for {
+		timeout := unix.NsecToTimespec(int64(d.deliver()))
+		_, _ = unix.Ppoll(d.polls, &timeout, nil) // fails if a signal interrupts it
+		for _, p := range d.polls {
+			if p.Revents != 0 {
+				d.receive(int(p.Fd), buf)
 			}
 		}
 	}
-	for i := range d.polls {
-		d.close(i)
-	}
 }
 
-// accept accepts a connection on listener i and connects it to node i.
-func (d *delayProxy) accept(i int) {
-	near, _, err := unix.Accept4(int(d.polls[i].Fd), unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK)
-	if err != nil {
-		return
+// receive queues the IPv4 packets that a device has for other hosts.
+func (d *delayLine) receive(fd int, buf []byte) {
+	const version, destination, header = 4, 16, 20
+	for n, err := unix.Read(fd, buf); err == nil; n, err = unix.Read(fd, buf) {
+		to := slices.Index(d.addrs, netip.AddrFrom4([4]byte(buf[destination:])))
+		if n >= header && buf[0]>>4 == version && to >= 0 {
+			d.queue = append(d.queue, packet{to, bytes.Clone(buf[:n]), time.Now().Add(d.delay)})
+		}
 	}
-	far, err := connect(d.targets[i], nil)
-	if err != nil { // the node has not started yet
-		_ = unix.Close(near)
-		return
-	}
-	_ = unix.SetsockoptInt(near, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
-	first := len(d.polls)
-	d.polls = append(d.polls, unix.PollFd{Fd: int32(near), Events: unix.POLLIN}, unix.PollFd{Fd: int32(far.fd), Events: unix.POLLIN})
-	d.peer = append(d.peer, first+1, first)
-}
-
-func (d *delayProxy) receive(from int, buf []byte) {
-	n, err := unix.Read(int(d.polls[from].Fd), buf)
-	if err == unix.EAGAIN || err == unix.EINTR {
-		return
-	}
-	p := packet{to: d.peer[from], due: testkit.Now() + d.delay}
-	if n > 0 {
-		p.data = bytes.Clone(buf[:n])
-	} else {
-		d.close(from)
-	}
-	d.queue = append(d.queue, p)
 }
 
 // deliver writes the packets that are due and returns how long to wait before the next call.
-func (d *delayProxy) deliver() time.Duration {
-	for len(d.queue) > 0 {
-		p := &d.queue[0]
-		if wait := p.due - testkit.Now(); wait > 0 {
-			return min(wait, stopCheckInterval)
+func (d *delayLine) deliver() time.Duration {
+	for ; len(d.queue) > 0; d.queue = d.queue[1:] {
+		p := d.queue[0]
+		if wait := time.Until(p.due); wait > 0 {
+			return wait
 		}
-		n, err := unix.Write(int(d.polls[p.to].Fd), p.data)
-		if err == unix.EAGAIN {
-			return time.Millisecond // the socket's send buffer is full
-		}
-		p.data = p.data[max(n, 0):]
-		if err != nil || n == 0 {
-			d.close(p.to)
-		}
-		if err != nil || len(p.data) == 0 {
-			d.queue = d.queue[1:]
-		}
+		_, _ = unix.Write(int(d.polls[p.to].Fd), p.data) // TCP retransmits a lost packet
 	}
-	return stopCheckInterval
+	return time.Hour
 }
 
-// close closes socket i. Its index is not reused.
-func (d *delayProxy) close(i int) {
-	if fd := d.polls[i].Fd; fd >= 0 {
-		_ = unix.Close(int(fd))
-		d.polls[i].Fd = -1 // ppoll ignores a negative descriptor, and writes to it fail
+// roundTrip returns the median time of a PING from a host to the server at addr.
+func roundTrip(h *host, from *testkit.Host, addr string) time.Duration {
+	var c *testkit.Client
+	h.must(from.Do(func() (err error) {
+		c, err = testkit.Dial(addr, stallTimeout)
+		return err
+	}))
+	defer c.Close()
+	times := make([]time.Duration, 31)
+	for i := range times {
+		start := time.Now()
+		c.MustDo(h, "PING")
+		times[i] = time.Since(start)
 	}
+	slices.Sort(times)
+	return times[len(times)/2]
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"runtime/pprof"
 	"testing"
 )
 
@@ -22,10 +21,8 @@ type host struct {
 	failed   bool
 }
 
-// errFatal is wrapped by the panic value that Fatal raises and guard recovers.
+// errFatal is wrapped by the panic value that Fatal raises and withHost recovers.
 var errFatal = errors.New("failed")
-
-func newHost(out io.Writer) *host { return &host{out: out} }
 
 // Helper is a no-op.
 func (h *host) Helper() {}
@@ -42,7 +39,7 @@ func (h *host) Cleanup(f func()) { h.cleanups = append(h.cleanups, f) }
 // Logf writes a line to h.out.
 func (h *host) Logf(format string, args ...any) { fmt.Fprintf(h.out, format+"\n", args...) }
 
-// Fatal aborts the function running under guard.
+// Fatal aborts the function running under withHost.
 func (h *host) Fatal(args ...any) { h.fail(fmt.Sprint(args...)) }
 
 // Fatalf is like Fatal with a format string.
@@ -53,21 +50,22 @@ func (h *host) Skipf(format string, args ...any) { h.Fatalf(format, args...) }
 
 func (h *host) fail(text string) {
 	h.failed = true
-	panic(fmt.Errorf("%w: %s", errFatal, text)) //nolint:forbidigo // recovered by guard; Fatal must not return
+	panic(fmt.Errorf("%w: %s", errFatal, text)) //nolint:forbidigo // recovered by withHost; Fatal must not return
 }
 
 // TempDir creates a temporary directory, which close removes.
 func (h *host) TempDir() string {
 	dir, err := os.MkdirTemp("", "holdfast-bench-")
-	if err != nil {
-		h.Fatal(err)
-	}
+	h.must(err)
 	h.Cleanup(func() { _ = os.RemoveAll(dir) })
 	return dir
 }
 
-// guard calls f and returns its error. If f calls Fatal, guard returns that failure as an error.
-func (h *host) guard(f func() error) (err error) {
+// withHost calls f with a new host, which it closes afterward. If f calls Fatal, withHost returns
+// that failure as an error.
+func withHost(out io.Writer, f func(h *host)) (err error) {
+	h := &host{out: out}
+	defer h.close()
 	defer func() {
 		switch v := recover().(type) {
 		case nil:
@@ -80,14 +78,8 @@ func (h *host) guard(f func() error) (err error) {
 			panic(v) //nolint:forbidigo // not raised by Fatal
 		}
 	}()
-	return f()
-}
-
-// withHost calls f with a new host, which it closes afterward, and returns f's failure.
-func withHost(out io.Writer, f func(h *host) error) error {
-	h := newHost(out)
-	defer h.close()
-	return h.guard(func() error { return f(h) })
+	f(h)
+	return nil
 }
 
 // close runs the cleanups in reverse order of registration.
@@ -100,20 +92,9 @@ func (h *host) close() {
 	}
 }
 
-// startProfile starts writing a CPU profile of this process to path, unless path is empty.
-func startProfile(path string) (stop func(), err error) {
-	if path == "" {
-		return func() {}, nil
-	}
-	file, err := os.Create(path) //nolint:gosec // the path comes from a flag
+// must calls Fatal if err is not nil.
+func (h *host) must(err error) {
 	if err != nil {
-		return nil, err
+		h.Fatal(err)
 	}
-	if err := pprof.StartCPUProfile(file); err != nil {
-		return nil, errors.Join(err, file.Close())
-	}
-	return func() {
-		pprof.StopCPUProfile()
-		_ = file.Close()
-	}, nil
 }

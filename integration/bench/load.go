@@ -3,309 +3,184 @@
 package main
 
 import (
-	"crypto/tls"
+	"bytes"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
-	"strconv"
-	"strings"
+	"net/netip"
+	"runtime"
 	"time"
+	"unsafe"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"golang.org/x/sys/unix"
 
+	"github.com/holdfast/holdfast/integration/bench/page"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 const (
-	// requestBytes is the approximate total size of the prebuilt requests, which are sent
-	// repeatedly and cover the key range.
-	requestBytes = 64 << 20
+	// randomKey is replaced with the number of a random key, padded with zeros to the same length.
+	// redis-benchmark uses the same placeholder.
+	randomKey = "__rand_int__"
 	// stallTimeout is how long the server may go without replying before the measurement fails.
 	stallTimeout = 10 * time.Second
 	readBytes    = 256 << 10
 )
 
-// load is a load generator that keeps one pipeline in flight per connection. Because it shares the
-// CPUs with the servers, it drives all connections from a single thread and reads the clock only
-// once per epoll wakeup. Latency is measured from sending a pipeline to receiving its last reply.
+// load is a load generator with at most one pipeline in flight per connection. Because it shares
+// the CPUs with the servers, it works like redis-benchmark: one thread drives all connections, and
+// overwrites the keys in a prebuilt request. Its system calls bypass the Go scheduler, whose
+// monitor thread would otherwise wake up all the time.
 type load struct {
 	epoll    int
-	conns    []*conn
-	batches  [][]byte // encoded pipelines, sent round-robin
-	replies  int      // replies expected per batch
-	commands int      // commands per batch, excluding WAITs
+	conns    []conn
+	idle     []int  // the connections that have no pipeline in flight
+	request  []byte // one pipeline
+	slots    []int  // offsets of randomKey in request
+	keys     int
+	commands int // per pipeline, excluding WAIT
+	replies  int // per pipeline
+	random   *rand.Rand
 	buf      []byte
-	hist     *hdrhistogram.Histogram // latency in µs
-	done     int64                   // commands completed while recording
-	record   bool
-	// fresh, if not nil, replaces batches. It builds the next batch of c in c.batch.
-	fresh func(c *conn) []byte
-	open  bool  // batches are sent on a schedule rather than after each reply
-	idle  []int // if open, the connections that have no batch in flight
+	events   []unix.EpollEvent
+	start    time.Time               // of the current run
+	hist     *hdrhistogram.Histogram // latency of each pipeline in µs
 }
 
-// conn is a client connection of the load generator.
+// conn is a client connection. Its socket is in blocking mode, and is read only when it is ready.
 type conn struct {
-	fd      int
-	tls     *tls.Conn     // nil without TLS
-	next    int           // index of the next batch to send
-	batch   []byte        // buffer for load.fresh
-	out     []byte        // unsent remainder of the current batch
-	parser  parser        // counts replies
-	sent    time.Duration // when the current batch was sent or scheduled
-	waiting bool          // registered for EPOLLOUT because the send buffer is full
+	fd     int
+	parser parser
+	due    time.Duration // when the current pipeline was due, relative to load.start
 }
 
-// newLoad builds the requests and connects to addr, using TLS if tlsConfig is not nil.
-func newLoad(addr string, tlsConfig *tls.Config, o op, c cell, opts options) (*load, error) {
+// newLoad connects to addr until h is closed. Each pipeline repeats command, and ends with a WAIT
+// for one replica if wait is set.
+func newLoad(h *host, addr string, command []string, j *job) *load {
 	l := &load{
-		replies: c.pipeline, commands: c.pipeline,
-		buf: make([]byte, readBytes), hist: hdrhistogram.New(1, time.Minute.Microseconds(), 3),
+		request: bytes.Repeat(testkit.AppendCommand(nil, command...), j.Pipeline), keys: j.Keys, commands: j.Pipeline, replies: j.Pipeline,
+		random: rand.New(rand.NewPCG(1, 1)), //nolint:gosec // every system receives the same requests
+		buf:    make([]byte, readBytes), events: make([]unix.EpollEvent, j.Connections), hist: hdrhistogram.New(1, time.Hour.Microseconds(), 3),
 	}
-	if value := strings.Repeat("v", opts.size); o.pair == nil {
-		l.batches = buildBatches(o, c.pipeline, opts)
-	} else {
-		l.replies *= 2
-		l.generate(func(b []byte) []byte { return o.pair(b, value) })
+	for i := range l.request {
+		if bytes.HasPrefix(l.request[i:], []byte(randomKey)) {
+			l.slots = append(l.slots, i)
+		}
 	}
-	if o.newKeys {
-		l.generate(func(b []byte) []byte {
-			return o.build(b, keyName(opts.keys+rand.IntN(1<<40)), "") //nolint:gosec // not security-sensitive
-		})
+	if j.System.Wait {
+		l.request, l.replies = testkit.AppendCommand(l.request, "WAIT", "1", "0"), l.replies+1
 	}
-	if o.acknowledge != nil {
-		l.consume(o, c.pipeline, strings.Repeat("v", opts.size))
+	open := func(fd int, err error) int {
+		h.must(err)
+		h.Cleanup(func() { _ = unix.Close(fd) })
+		return fd
 	}
-	if o.perCommand != nil {
-		l.replies *= 2
+	l.epoll = open(unix.EpollCreate1(unix.EPOLL_CLOEXEC))
+	to := netip.MustParseAddrPort(addr)
+	for i := range j.Connections {
+		fd := open(unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0))
+		h.must(unix.Connect(fd, &unix.SockaddrInet4{Port: int(to.Port()), Addr: to.Addr().As4()}))
+		h.must(unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1))
+		h.must(unix.EpollCtl(l.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(i)}))
+		l.conns, l.idle = append(l.conns, conn{fd: fd}), append(l.idle, i)
 	}
-	if o.perBatch != nil {
-		l.replies++
+	return l
+}
+
+// run generates load for d and waits for the last reply. It returns the throughput and the latency,
+// and the number of commands.
+//
+// If rate is 0, the loop is closed: a pipeline is due as soon as a connection is idle. Otherwise,
+// pipelines become due at random instants, at that mean rate per second. A pipeline waits for an
+// idle connection, as in an application's pool, and its latency counts from the time at which it
+// was due. A stall therefore shows in everything that it delays, which avoids coordinated omission.
+func (l *load) run(d time.Duration, rate int) (s page.Sample, commands int64, err error) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	// By default, the kernel may delay a wakeup by 50 µs, which would count as latency.
+	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
+	l.hist.Reset()
+	l.start = time.Now()
+	var due, sent time.Duration // of the next and of the last pipeline
+	for err == nil && (due < d || len(l.idle) < len(l.conns)) {
+		now, ready := time.Since(l.start), due < d && len(l.idle) > 0
+		switch {
+		case ready && rate == 0:
+			due, sent, err = now, now, l.send(now)
+		case ready && due <= now:
+			sent, err = now, l.send(due)
+			due += time.Duration(l.random.ExpFloat64() * float64(time.Second) / float64(rate))
+		case ready:
+			err = l.poll(due - now)
+		case now-sent > stallTimeout:
+			err = fmt.Errorf("no reply for %v", stallTimeout)
+		default:
+			err = l.poll(time.Second)
+		}
 	}
-	var err error
-	if l.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
-		return nil, err
+	commands = l.hist.TotalCount() * int64(l.commands)
+	s.PerSecond = int64(float64(commands) / time.Since(l.start).Seconds())
+	s.P50, s.P99 = l.hist.ValueAtQuantile(50), l.hist.ValueAtQuantile(99)
+	return s, commands, err
+}
+
+// send sends a pipeline with new keys on the connection that has been idle for the longest time.
+func (l *load) send(due time.Duration) error {
+	c := &l.conns[l.idle[0]]
+	c.due, l.idle = due, l.idle[1:]
+	for _, at := range l.slots {
+		for i, n := len(randomKey)-1, l.random.IntN(l.keys); i >= 0; i, n = i-1, n/10 {
+			l.request[at+i] = '0' + byte(n%10)
+		}
 	}
-	for i := range c.connections {
-		conn, err := connect(addr, tlsConfig)
+	for rest := l.request; len(rest) > 0; {
+		n, err := transfer(unix.SYS_WRITE, c.fd, rest)
 		if err != nil {
-			l.close()
-			return nil, err
+			return err
 		}
-		conn.next = i * len(l.batches) / c.connections
-		l.conns = append(l.conns, conn)
-		event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(i)}
-		if err := unix.EpollCtl(l.epoll, unix.EPOLL_CTL_ADD, conn.fd, &event); err != nil {
-			l.close()
-			return nil, err
+		rest = rest[n:]
+	}
+	return nil
+}
+
+// poll waits up to timeout for replies and reads them.
+func (l *load) poll(timeout time.Duration) error {
+	limit := unix.NsecToTimespec(int64(timeout))
+	//nolint:gosec // the kernel writes at most len(l.events) events
+	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT2, uintptr(l.epoll), uintptr(unsafe.Pointer(&l.events[0])), uintptr(len(l.events)), uintptr(unsafe.Pointer(&limit)), 0, 0)
+	if errno == unix.EINTR {
+		return nil
+	} else if errno != 0 {
+		return fmt.Errorf("epoll_pwait2 (requires Linux 5.11): %w", errno)
+	}
+	for _, e := range l.events[:n] {
+		c := &l.conns[e.Fd]
+		n, err := transfer(unix.SYS_READ, c.fd, l.buf)
+		if err == nil {
+			err = c.parser.feed(l.buf[:n])
 		}
-	}
-	return l, nil
-}
-
-// generate makes l build each batch when it is sent, by calling add once for each command.
-func (l *load) generate(add func(b []byte) []byte) {
-	l.fresh = func(c *conn) []byte {
-		b := c.batch[:0]
-		for range l.commands {
-			b = add(b)
+		if err == nil && c.parser.complete == l.replies {
+			c.parser.complete, l.idle = 0, append(l.idle, int(e.Fd))
+			err = l.hist.RecordValue((time.Since(l.start) - c.due).Microseconds())
 		}
-		return b
-	}
-}
-
-// buildBatches encodes pipelines with random keys. The seed is fixed so that every system receives
-// the same requests.
-func buildBatches(o op, pipeline int, opts options) [][]byte {
-	random := rand.New(rand.NewPCG(1, uint64(pipeline))) //nolint:gosec // must be reproducible
-	value := strings.Repeat("v", opts.size)
-	one := len(o.build(nil, keyName(opts.keys), value))
-	count := max(requestBytes/(one*pipeline), 64)
-	count = min(count, max(4*opts.keys/pipeline, 64))
-	batches := make([][]byte, count)
-	for i := range batches {
-		var b []byte
-		for range pipeline {
-			b = o.build(b, keyName(random.IntN(opts.keys)), value)
-			if o.perCommand != nil {
-				b = o.perCommand(b)
-			}
-		}
-		if o.perBatch != nil {
-			b = o.perBatch(b)
-		}
-		batches[i] = b
-	}
-	return batches
-}
-
-func keyName(i int) string { return "key:" + strconv.Itoa(1_000_000+i) }
-
-// connect dials addr over IPv4 or IPv6 and puts the socket in non-blocking mode.
-func connect(addr string, tlsConfig *tls.Config) (*conn, error) {
-	tcp, err := net.ResolveTCPAddr("tcp", addr)
-	if err != nil {
-		return nil, err
-	}
-	family, to := sockaddr(tcp)
-	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return nil, err
-	}
-	c := &conn{fd: fd}
-	err = unix.Connect(fd, to)
-	if err == nil {
-		err = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
-	}
-	if err == nil && tlsConfig != nil {
-		err = c.handshake(tlsConfig)
-	}
-	if err == nil {
-		err = unix.SetNonblock(fd, true)
-	}
-	if err != nil {
-		_ = unix.Close(fd)
-		return nil, fmt.Errorf("connect to %s: %w", addr, err)
-	}
-	return c, nil
-}
-
-// sockaddr converts tcp to an address family and socket address. IPv6 zones are ignored because the
-// servers are local.
-func sockaddr(tcp *net.TCPAddr) (family int, to unix.Sockaddr) {
-	if ip := tcp.IP.To4(); ip != nil {
-		return unix.AF_INET, &unix.SockaddrInet4{Port: tcp.Port, Addr: [4]byte(ip)}
-	}
-	return unix.AF_INET6, &unix.SockaddrInet6{Port: tcp.Port, Addr: [16]byte(tcp.IP.To16())}
-}
-
-func (l *load) close() {
-	for _, c := range l.conns {
-		_ = unix.Close(c.fd)
-	}
-	_ = unix.Close(l.epoll)
-}
-
-// begin sends the first batch on every connection.
-func (l *load) begin() error {
-	now := testkit.Now()
-	for i := range l.conns {
-		if err := l.sendNext(i, now); err != nil {
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// run generates load for d. Replies are counted only if record is set.
-func (l *load) run(d time.Duration, record bool) error {
-	l.record = record
-	events := make([]unix.EpollEvent, len(l.conns))
-	now := testkit.Now()
-	end, lastReply := now+d, now
-	for now < end {
-		n, err := unix.EpollWait(l.epoll, events, 100)
-		if err != nil && err != unix.EINTR {
-			return err
-		}
-		now = testkit.Now()
-		for i := range max(n, 0) {
-			lastReply = now
-			if err := l.serve(int(events[i].Fd), events[i].Events, now); err != nil {
-				return err
-			}
-		}
-		if now-lastReply > stallTimeout {
-			return fmt.Errorf("no reply for %v", stallTimeout)
-		}
+// transfer reads or writes a socket once. It returns 0 if a signal has interrupted the call.
+func transfer(call uintptr, fd int, b []byte) (int, error) {
+	n, _, errno := unix.RawSyscall(call, uintptr(fd), uintptr(unsafe.Pointer(&b[0])), uintptr(len(b))) //nolint:gosec // b has that length
+	switch {
+	case errno == unix.EINTR:
+		return 0, nil
+	case errno != 0:
+		return 0, errno
+	case n == 0:
+		return 0, errors.New("the server closed a connection")
 	}
-	return nil
-}
-
-// serve handles the epoll events of connection i.
-func (l *load) serve(i int, events uint32, now time.Duration) error {
-	c := l.conns[i]
-	if events&unix.EPOLLOUT != 0 {
-		if err := l.flush(i); err != nil {
-			return err
-		}
-	}
-	if events&^unix.EPOLLOUT == 0 {
-		return nil
-	}
-	// With TLS, keep reading, because epoll does not report data that crypto/tls has buffered.
-	for more := true; more; more = c.tls != nil && c.parser.complete < l.replies {
-		n, err := c.read(l.buf)
-		if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EINTR) {
-			break
-		}
-		if err != nil {
-			return err
-		}
-		if n == 0 {
-			return fmt.Errorf("the server closed a connection")
-		}
-		if err := c.parser.feed(l.buf[:n]); err != nil {
-			return err
-		}
-	}
-	if c.parser.complete < l.replies {
-		return nil
-	}
-	c.parser.complete -= l.replies
-	if l.record {
-		l.done += int64(l.commands)
-		if err := l.hist.RecordValues((now - c.sent).Microseconds(), int64(l.commands)); err != nil {
-			return err
-		}
-	}
-	if l.open {
-		l.idle = append(l.idle, i)
-		return nil
-	}
-	return l.sendNext(i, now)
-}
-
-func (l *load) sendNext(i int, now time.Duration) error {
-	c := l.conns[i]
-	if c.sent = now; l.fresh != nil {
-		c.batch = l.fresh(c)
-		c.out = c.batch
-	} else {
-		c.out, c.next = l.batches[c.next], (c.next+1)%len(l.batches)
-	}
-	return l.flush(i)
-}
-
-// flush writes as much pending data as the socket accepts. serve sends the rest when the socket
-// becomes writable.
-func (l *load) flush(i int) error {
-	c := l.conns[i]
-	for len(c.out) > 0 {
-		n, err := c.write(c.out)
-		if errors.Is(err, unix.EAGAIN) {
-			return l.watch(i, true)
-		}
-		if err != nil && !errors.Is(err, unix.EINTR) {
-			return err
-		}
-		c.out = c.out[max(n, 0):]
-	}
-	return l.watch(i, false)
-}
-
-// watch enables or disables EPOLLOUT notifications for connection i.
-func (l *load) watch(i int, out bool) error {
-	c := l.conns[i]
-	if c.waiting == out {
-		return nil
-	}
-	c.waiting = out
-	event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(i)}
-	if out {
-		event.Events |= unix.EPOLLOUT
-	}
-	return unix.EpollCtl(l.epoll, unix.EPOLL_CTL_MOD, c.fd, &event)
+	return int(n), nil
 }

@@ -1,71 +1,79 @@
 //go:build linux
 
-// Command bench compares Holdfast with Redis on the local machine, and with every other version of
-// redis-server or valkey-server on the PATH.
+// Command bench compares Holdfast with Redis and Valkey on the local machine.
 //
 // Each section of docs/performance.md has a subcommand that measures it and prints its tables:
-// throughput, latency, memory, connections, streams, policies, failover, partition, expiry and
-// churn. Several can be joined with commas, and "all" stands for all but churn. With -save, the
-// results replace those in docs/benchmarks, and the documentation is regenerated:
+// throughput (the default), latency, network, sessions, growth, memory, failover and partition.
+// Several can be joined with commas, and "all" stands for all of them. With -save, the results
+// replace those in docs/benchmarks, and the documentation is regenerated:
 //
-//	go run ./integration/bench memory,expiry -binary bin/holdfast
-//	go run ./integration/bench all -save
+//	HOLDFAST_FULL=1 go run ./integration/bench all -save
 //
-// Without a subcommand, bench runs the chosen commands against each of the chosen systems in turn,
-// and prints a Markdown table of throughput, latency and server CPU time:
+// HOLDFAST_FULL adds the servers that "make install-oracles" installs to the PATH.
 //
-//	go run ./integration/bench -commands SET,PUBLISH -systems redis-everysec,holdfast -rounds 9
+// Flags select a part of a section, or add an earlier build to the comparison:
 //
-// The -against flag compares the current code with an earlier commit, using paired runs:
-//
-//	go run ./integration/bench -against HEAD~10 -rounds 20
-//
-// The leases subcommand compares read-mode quorum with read-mode lease at several inter-node
-// latencies:
-//
-//	go run ./integration/bench leases
-//
-// The scripts subcommand compares two ways of releasing a lock, a Lua script and a plain DEL:
-//
-//	go run ./integration/bench scripts
-//
-// The sessions subcommand runs a session store workload against a three-node cluster, injects
-// faults, and reports whether any acknowledged write was lost:
-//
-//	go run ./integration/bench sessions -duration 10m
+//	go run ./integration/bench -commands SET,ZADD -systems holdfast,redis -before old/holdfast
+//	go run ./integration/bench network -delays 2ms -connections 50 -systems holdfast
 package main
 
 import (
+	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/holdfast/holdfast/integration/bench/page"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-type options struct {
-	duration time.Duration // length of each measurement
-	warmup   time.Duration // unmeasured load before each measurement
-	rounds   int           // number of measurements per system
-	cells    []cell        // workloads to measure
-	size     int           // value size in bytes
-	keys     int
-	systems  []string
-	host     string        // loopback address to send the load to
-	args     []string      // extra flags for the Holdfast nodes
-	master   []string      // extra flags for the Redis master
-	delay    time.Duration // round-trip latency added between Holdfast nodes
-	against  string        // baseline commit, if any
-	path     string        // Holdfast binary; empty to build the current code
-	profile  string
+// section is a part of docs/performance.md that is measured and saved on its own.
+type section struct {
+	name     string
+	duration time.Duration // default of -duration, if the section uses it
+	rounds   int           // default of -rounds, if the section uses it
+	measure  func(o options) (page.Results, error)
+}
 
-	subscribers int      // number of subscribers in the PUBLISH benchmark
-	streams     []stream // streams to create and whose workloads to support
-	// only limits some of the systems to the listed commands.
-	only map[string][]string
+func sections() []section {
+	return []section{
+		{"throughput", 10 * time.Second, 3, measureThroughput},
+		{"latency", 10 * time.Second, 3, measureLatency},
+		{"network", 10 * time.Second, 1, measureNetwork},
+		{"sessions", 100 * time.Second, 0, measureSessions},
+		{"growth", 0, 0, measureGrowth},
+		{"memory", 0, 0, measureMemory},
+		{"failover", 0, 5, measureFailover},
+		{"partition", 10 * time.Second, 0, measurePartition},
+	}
+}
+
+// options holds the flags.
+type options struct {
+	binary, before   string   // Holdfast binaries
+	args             []string // extra flags for the Holdfast nodes
+	duration, warmup time.Duration
+	rounds           int
+	scale            float64
+	save             bool
+	only             map[string][]string // the values of each flag that selects measurements
+	sessions         sessionOptions
+	progress         io.Writer
+}
+
+// scaled returns a number of keys or bytes, adjusted by -scale.
+func (o options) scaled(n int) int { return max(1, int(float64(n)*o.scale)) }
+
+// selected reports whether the named flag lists the value or was not given.
+func (o options) selected(flag string, value any) bool {
+	return o.only[flag] == nil || slices.Contains(o.only[flag], fmt.Sprint(value))
 }
 
 func main() {
@@ -75,207 +83,129 @@ func main() {
 	}
 }
 
-// execute runs the subcommand selected by args.
-func execute(args []string, out io.Writer, progress *os.File) error {
-	switch {
-	case len(args) > 0 && args[0] == "sessions":
-		opts, err := parseSessions(args[1:], progress)
-		if err != nil {
-			return err
-		}
-		return runSessions(opts, out)
-	case len(args) > 0 && args[0] == "leases":
-		opts, err := parseLeases(args[1:], progress)
-		if err != nil {
-			return err
-		}
-		return runLeases(opts, out, progress)
-	case len(args) > 0 && args[0] == "scripts":
-		opts, err := parseScripts(args[1:], progress)
-		if err != nil {
-			return err
-		}
-		return runScripts(opts, out, progress)
-	case len(args) == 2 && args[0] == sandboxed:
-		return runTrial(args[1], out, progress)
-	case len(args) > 0 && !strings.HasPrefix(args[0], "-"):
-		chosen, opts, err := parseSections(args, progress)
-		if err != nil {
-			return err
-		}
-		return runSections(chosen, opts, out)
+func execute(args []string, out, progress io.Writer) error {
+	if len(args) == 2 && args[0] == sandboxed {
+		return runTask(args[1], out, progress)
 	}
-	opts, err := parseOptions(args, progress)
+	chosen, o, err := parse(args, progress)
 	if err != nil {
 		return err
 	}
-	return run(opts, out, progress)
+	return runSections(chosen, o, out)
 }
 
-func parseOptions(args []string, usage io.Writer) (options, error) {
-	var o options
+// parse parses an optional comma-separated list of sections, followed by flags.
+func parse(args []string, progress io.Writer) (chosen []section, o options, err error) {
+	if len(args) == 0 || strings.HasPrefix(args[0], "-") {
+		args = append([]string{"throughput"}, args...)
+	}
+	for name := range strings.SplitSeq(args[0], ",") {
+		matching := slices.DeleteFunc(sections(), func(s section) bool { return name != s.name && name != "all" })
+		if chosen = append(chosen, matching...); len(matching) == 0 {
+			return nil, o, fmt.Errorf("unknown subcommand %q; see \"go doc ./integration/bench\"", name)
+		}
+	}
+	o.progress, o.only = progress, map[string][]string{}
+	flags := o.flags()
+	if err := flags.Parse(args[1:]); err != nil {
+		return nil, o, err
+	}
+	if flags.NArg() > 0 || o.duration < 0 || o.rounds < 0 || o.scale <= 0 {
+		return nil, o, errors.New("-duration, -rounds and -scale must be positive, and no arguments are allowed")
+	}
+	flags.Visit(func(f *flag.Flag) {
+		harmless := slices.Contains([]string{"save", "binary", "duration", "rounds", "scale", "p99"}, f.Name)
+		if o.save && !harmless && (f.Name != "commands" || args[0] != "throughput") {
+			err = fmt.Errorf("-save cannot be combined with -%s", f.Name)
+		}
+	})
+	return chosen, o, err
+}
+
+func (o *options) flags() *flag.FlagSet {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
-	flags.SetOutput(usage)
-	flags.DurationVar(&o.duration, "duration", 3*time.Second, "duration of each measurement")
-	flags.DurationVar(&o.warmup, "warmup", time.Second, "duration of the warm-up before each measurement")
-	flags.IntVar(&o.rounds, "rounds", 5, "number of measurements per system; the median is reported")
-	connections := flags.Int("connections", 50, "number of client connections")
-	flags.IntVar(&o.size, "size", 512, "value size in bytes")
-	flags.IntVar(&o.keys, "keys", 100_000, "number of distinct keys")
-	flags.IntVar(&o.subscribers, "subscribers", defaultSubscribers, "number of subscribers to the channel of PUBLISH")
-	flags.StringVar(&o.host, "host", "127.0.0.1", "loopback address to send the load to; use ::1 for IPv6")
-	commands := flags.String("commands", "", "comma-separated commands to measure (default "+strings.Join(opNames(), ",")+", or SET,GET with -against)")
-	pipelines := flags.String("pipelines", "1,16", "comma-separated pipeline depths")
-	systems := flags.String("systems", strings.Join(systemNames(), ","), "comma-separated systems to measure; also available: "+strings.Join(knownSystems()[len(systemNames()):], ", "))
-	extra := flags.String("args", "", "space-separated extra flags for the Holdfast nodes")
-	flags.StringVar(&o.against, "against", "", "compare with Holdfast built at this commit instead of with -systems")
-	flags.StringVar(&o.path, "binary", "", "Holdfast binary to measure (default: build the current code)")
-	flags.StringVar(&o.profile, "cpuprofile", "", "write a CPU profile of the load generator to this file")
-	if err := flags.Parse(args); err != nil {
-		return o, err
+	flags.SetOutput(o.progress)
+	flags.StringVar(&o.binary, "binary", "", "Holdfast binary to measure (default: build the current code)")
+	flags.StringVar(&o.before, "before", "", "earlier Holdfast binary to add to the throughput, latency and network sections")
+	flags.Func("args", "space-separated extra flags for the Holdfast nodes", func(s string) error { o.args = strings.Fields(s); return nil })
+	flags.DurationVar(&o.duration, "duration", 0, "duration of each measurement (default 10s, or 100s for sessions)")
+	flags.DurationVar(&o.warmup, "warmup", 0, "duration of the load before each measurement (default: a fifth of -duration)")
+	flags.IntVar(&o.rounds, "rounds", 0, "number of measurements per system (default 3, or 1 for network and 5 for failover)")
+	flags.Float64Var(&o.scale, "scale", 1, "factor for the size of the data, for a trial run")
+	flags.BoolVar(&o.save, "save", false, "save the results in docs/benchmarks and regenerate the tables and charts")
+	for name, valid := range map[string][]string{
+		"systems": systemNames(), "commands": commandNames(), "pipelines": {"1", "16"}, "connections": {"1", "50"}, "delays": {"500µs", "2ms"},
+	} {
+		flags.Func(name, "measure only these, separated by commas: "+strings.Join(valid, ", "), func(s string) error {
+			o.only[name] = strings.Split(strings.ReplaceAll(s, "0us", "0µs"), ",")
+			return testkit.Check(!slices.ContainsFunc(o.only[name], func(v string) bool { return !slices.Contains(valid, v) }), "unknown value")
+		})
 	}
-	var depths []int
-	for p := range strings.SplitSeq(*pipelines, ",") {
-		n, err := strconv.Atoi(p)
-		if err != nil || n < 1 {
-			return o, fmt.Errorf("-pipelines: %q is not a positive integer", p)
-		}
-		depths = append(depths, n)
-	}
-	names, err := parseOps(*commands, o.against != "")
-	if err != nil {
-		return o, err
-	}
-	o.cells = cells(names, []int{*connections}, depths)
-	o.systems = strings.Split(*systems, ",")
-	for _, name := range o.systems {
-		if !slices.Contains(knownSystems(), name) {
-			return o, fmt.Errorf("-systems: unknown system %q (valid: %s)", name, strings.Join(knownSystems(), ", "))
-		}
-	}
-	if o.against != "" {
-		o.systems = []string{baseline, holdfast}
-	}
-	o.args = strings.Fields(*extra)
-	if *connections < 1 || o.size < 1 || o.keys < 1 || o.rounds < 1 || o.duration <= 0 {
-		return o, fmt.Errorf("-connections, -size, -keys, -rounds and -duration must be positive")
-	}
-	return o, nil
+	o.sessions.register(flags)
+	return flags
 }
 
-// parseOps parses the -commands flag. When comparing with an earlier commit, the default is SET and
-// GET, which every release supports.
-func parseOps(list string, earlier bool) ([]string, error) {
-	switch {
-	case list == "" && earlier:
-		return []string{"SET", "GET"}, nil
-	case list == "":
-		return opNames(), nil
-	}
-	names := strings.Split(list, ",")
-	for _, name := range names {
-		if !slices.Contains(opNames(), name) {
-			return nil, fmt.Errorf("-commands: unknown command %q (valid: %s)", name, strings.Join(opNames(), ", "))
+// runSections measures each section and prints its tables. A section that fails does not stop the
+// others, and its saved results stay as they are.
+func runSections(chosen []section, o options, out io.Writer) error {
+	err := withHost(o.progress, func(h *host) {
+		if o.binary == "" {
+			o.binary = testkit.Binary(h)
 		}
-	}
-	return names, nil
-}
-
-func run(opts options, out, progress io.Writer) error {
-	stop, err := startProfile(opts.profile)
-	if err != nil {
-		return err
-	}
-	defer stop()
-	measureAll := measureRounds
-	if opts.against != "" {
-		measureAll = measurePairs
-	}
-	all, err := measureAll(opts, progress)
-	if err != nil {
-		return err
-	}
-	if err := writeReport(out, opts, all); err != nil || opts.against == "" {
-		return err
-	}
-	return writePairs(out, opts, all)
-}
-
-// measureRounds measures each system once per round.
-func measureRounds(opts options, progress io.Writer) ([]result, error) {
-	var all []result
-	order := slices.Clone(opts.systems)
-	for round := range opts.rounds {
-		for _, name := range order {
-			results, err := retryOnce(progress, fmt.Sprintf("%s, round %d", name, round+1), func() ([]result, error) {
-				return measureSystem(name, opts, progress)
-			})
-			if err != nil {
-				return nil, err
+		for _, path := range []*string{&o.binary, &o.before} {
+			if *path != "" {
+				absolute, err := filepath.Abs(*path)
+				h.must(err)
+				*path = absolute
 			}
-			all = append(all, results...)
 		}
-		slices.Reverse(order) // alternate the order to avoid bias
-	}
-	return all, nil
-}
-
-// retryOnce calls measure and retries once on failure, because a cluster can lose its master on a
-// busy machine.
-func retryOnce(progress io.Writer, what string, measure func() ([]result, error)) ([]result, error) {
-	results, err := measure()
-	if err != nil {
-		fmt.Fprintf(progress, "%s failed, retrying: %v\n", what, err)
-		results, err = measure()
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", what, err)
-	}
-	return results, nil
-}
-
-// measureSystem starts a system, populates it, and measures every cell that it supports.
-func measureSystem(name string, opts options, progress io.Writer) ([]result, error) {
-	if ops, limited := opts.only[name]; limited {
-		opts.cells = slices.DeleteFunc(slices.Clone(opts.cells), func(c cell) bool { return !slices.Contains(ops, c.op) })
-	}
-	var results []result
-	err := withHost(progress, func(host *host) error {
-		sys := start(host, name, opts)
-		if err := fill(sys, opts); err != nil {
-			return fmt.Errorf("fill: %w", err)
-		}
-		for _, c := range opts.cells {
-			o, supported := sys.op(c)
-			if !supported {
-				continue
-			}
-			r, err := measureCell(sys, o, c, opts, progress)
-			if err != nil {
-				return fmt.Errorf("%+v: %w", c, err)
-			}
-			fmt.Fprintf(progress, "%-24s %-10s connections %-3d pipeline %-3d %9.0f/s\n", name, c.op, c.connections, c.pipeline, r.perSecond)
-			results = append(results, r)
-		}
-		return nil
 	})
-	return results, err
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for _, s := range chosen {
+		start := time.Now()
+		if err := s.run(o, out); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", s.name, err))
+			fmt.Fprintf(o.progress, "%s failed: %v\n", s.name, err)
+		}
+		fmt.Fprintf(o.progress, "%s took %v\n", s.name, time.Since(start).Round(time.Second))
+	}
+	return errors.Join(errs...)
 }
 
-// measureCell measures one cell, with subscribers if the command needs them. It records a problem
-// in the result if the system has dropped its subscribers or its standby.
-func measureCell(sys system, o op, c cell, opts options, progress io.Writer) (r result, err error) {
-	err = withHost(progress, func(h *host) error {
-		if c.op == publish {
-			sys.check = subscribe(h, sys.addr, opts.subscribers)
+func (s section) run(o options, out io.Writer) error {
+	o.duration, o.rounds = cmp.Or(o.duration, s.duration), cmp.Or(o.rounds, s.rounds)
+	o.warmup = cmp.Or(o.warmup, o.duration/5)
+	results, err := s.measure(o)
+	if err != nil {
+		return err
+	}
+	run := page.Run{
+		Date: time.Now().UTC().Format(time.DateOnly), Baseline: baseline().String(), Scale: o.scale,
+		Machine: fmt.Sprintf("%s/%s with %d CPUs", runtime.GOOS, runtime.GOARCH, runtime.NumCPU()),
+	}
+	if s.duration > 0 {
+		run.Seconds = o.duration.Seconds()
+	}
+	if s.rounds > 0 {
+		run.Rounds = o.rounds
+	}
+	results.Runs = map[string]page.Run{s.name: run}
+	if _, err := io.WriteString(out, results.Tables()); err != nil {
+		return err
+	}
+	if !o.save {
+		for _, why := range results.Objections() {
+			fmt.Fprintln(o.progress, "warning:", why)
 		}
-		if r, err = measure(sys, o, c, opts); err != nil || sys.check == nil {
-			return err
+		return results.Failure()
+	}
+	if len(o.only) > 0 {
+		if results, err = page.Amend(testkit.Root(), results); err != nil {
+			return fmt.Errorf("-save with -commands amends refused results: %w", err)
 		}
-		if r.problem = sys.check(); r.problem != nil {
-			h.Logf("warning: %s, %s: %v", sys.name, c.op, r.problem)
-		}
-		return nil
-	})
-	return r, err
+	}
+	return page.Save(testkit.Root(), s.name, results)
 }

@@ -3,80 +3,128 @@
 package main
 
 import (
-	"crypto/tls"
-	"errors"
+	"bytes"
+	"encoding/csv"
 	"fmt"
+	"net"
+	"os"
+	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast/holdfast/integration/bench/page"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// result holds the statistics of one measurement.
-type result struct {
-	system string
-	cell
-	perSecond float64       // commands per second
-	p50, p99  time.Duration // latency from sending a pipeline to its last reply
-	cpu       float64       // CPU seconds per 100,000 commands, summed over all server processes
-	masterCPU float64       // like cpu, for the master alone
-	problem   error         // why the measurement is not comparable, if it is not
+const rateLimiter = `local n = redis.call("INCR", KEYS[1]) if n == 1 then redis.call("PEXPIRE", KEYS[1], ARGV[1]) end return n`
+
+func commandNames() []string { return []string{"SET", "GET", "HSET", "ZADD", "XADD", "EVAL"} }
+
+// command returns the arguments of the named command, for a dataset with the given number of keys.
+func command(name string, keys int) []string {
+	key, value := "key:"+randomKey, strings.Repeat("v", 512)
+	return map[string][]string{
+		"SET":  {"SET", key, value},
+		"GET":  {"GET", key},
+		"HSET": {"HSET", key, "data", value},
+		"ZADD": {"ZADD", "index", randomKey, key},
+		"XADD": {"XADD", "events", "MAXLEN", "~", strconv.Itoa(keys), "*", "data", value[:100]},
+		"EVAL": {"EVAL", rateLimiter, "1", key, "60000"},
+	}[name]
 }
 
-// fill writes every key once so that reads never miss, and adds every key to the large collections.
-func fill(sys system, opts options) error {
-	client, err := testkit.Dial(sys.addr, 30*time.Second)
-	if err != nil {
-		return err
+// job is one measurement. It has its own servers and data directories, so that it cannot inherit
+// work from the previous measurement, and so that an append-only file cannot fill the disk.
+type job struct {
+	System system
+	page.Workload
+	Keys             int
+	Warmup, Duration time.Duration
+
+	Result page.Sample
+}
+
+// run takes the measurement and stores the result in j. A delay requires a sandbox.
+func (j *job) run(h *host) {
+	var network *testkit.Network
+	if j.Delay > 0 {
+		network = newDelayedNetwork(h, time.Duration(j.Delay)*time.Microsecond)
 	}
-	defer client.Close()
-	// Load the script only if it is needed, because older releases do not support scripts.
-	if opts.measures("EVALSHA") {
-		if _, err := client.Do("SCRIPT", "LOAD", release); err != nil {
-			return err
-		}
+	r := j.System.start(h, network)
+	addr, trip := r.addrs[r.master], time.Duration(0)
+	master := testkit.MustDial(h, addr)
+	settle := func() {
+		testkit.Eventually(h, time.Minute, "the replicas catch up", func() error { return j.System.checkReplicas(h, master, 50*time.Millisecond) })
 	}
-	const batchSize = 1000
-	value := strings.Repeat("v", opts.size)
-	hashes := opts.measures("HSET") || opts.measures("HGETALL")
-	for first := 0; first < opts.keys; first += batchSize {
+	settle()
+	if network != nil {
+		trip = roundTrip(h, network.Host((r.master+1)%nodes), addr)
+	}
+	j.fill(h, master)
+	settle()
+	unix.Sync() // finishes writing the data, and deleting that of the previous measurement
+	syncs := info(h, master, "stats")["sync_full"]
+
+	l := newLoad(h, addr, command(j.Command, j.Keys), j)
+	warm, _, err := l.run(j.Warmup, j.Offered)
+	h.must(err)
+	var commands int64
+	masterCPU, clientCPU := cpuSeconds(h, r.pid), cpuSeconds(h, os.Getpid())
+	if j.System.CrossCheck {
+		commands = max(int64(j.Connections*j.Pipeline), int64(float64(warm.PerSecond)*j.Duration.Seconds()))
+		j.Result, clientCPU = j.redisBenchmark(h, addr, commands)
+	} else {
+		j.Result, commands, err = l.run(j.Duration, j.Offered)
+		h.must(err)
+		clientCPU = cpuSeconds(h, os.Getpid()) - clientCPU
+	}
+	masterCPU = cpuSeconds(h, r.pid) - masterCPU
+	j.Result.MasterCPU, j.Result.ClientCPU = int64(masterCPU*1e9)/commands, int64(clientCPU*1e9)/commands
+	j.Result.RoundTrip = trip.Microseconds()
+
+	// A system whose replicas have fallen far behind was not in a steady state.
+	h.must(j.System.checkReplicas(h, master, max(j.Duration/4, 5*time.Second/2)))
+	h.must(testkit.Check(info(h, master, "stats")["sync_full"] == syncs, "a replica needed a full resynchronization"))
+}
+
+// fill writes every key once, so that reads never miss and the dataset has its final size.
+func (j *job) fill(h *host, master *testkit.Client) {
+	const batchSize = 2000
+	template := command(strings.Replace(j.Command, "GET", "SET", 1), j.Keys)
+	for first := 0; first < j.Keys; first += batchSize {
 		var batch [][]string
-		zadd, sadd := []string{"ZADD", largeSortedSet}, []string{"SADD", largeSet}
-		for i := first; i < min(first+batchSize, opts.keys); i++ {
-			batch = append(batch, opts.fillCommand(keyName(i), value))
-			if hashes {
-				batch = append(batch, hashCommand("hash:"+keyName(i), value))
+		for i := first; i < min(first+batchSize, j.Keys); i++ {
+			args, number := slices.Clone(template), fmt.Sprintf("%0*d", len(randomKey), i)
+			for k := range args {
+				args[k] = strings.Replace(args[k], randomKey, number, 1)
 			}
-			zadd, sadd = append(zadd, randomScore(), keyName(i)), append(sadd, keyName(i))
+			batch = append(batch, args)
 		}
-		if opts.measures("ZADD") {
-			batch = append(batch, zadd)
-		}
-		if opts.measures(saddLarge) {
-			batch = append(batch, sadd)
-		}
-		if err := send(client, batch); err != nil {
-			return err
-		}
+		h.must(send(master, batch))
 	}
-	for _, s := range opts.streams {
-		err = errors.Join(err, s.fill(client, value))
-	}
-	return err
 }
 
-func (o options) fillCommand(key, value string) []string {
-	if o.measures(newSession) {
-		return saveCommand(key, value)
+// redisBenchmark has redis-benchmark send the given number of commands. It returns the throughput,
+// and the CPU time that redis-benchmark has used.
+func (j *job) redisBenchmark(h *host, addr string, commands int64) (s page.Sample, cpuSeconds float64) {
+	ip, port, _ := net.SplitHostPort(addr)
+	flags := fmt.Sprintf("-h %s -p %s -c %d -P %d -n %d -r %d --csv", ip, port, j.Connections, j.Pipeline, commands, j.Keys)
+	cmd := exec.CommandContext(h.Context(), "redis-benchmark", append(strings.Fields(flags), command(j.Command, j.Keys)...)...) //nolint:gosec // fixed commands
+	out, err := cmd.Output()
+	if err != nil {
+		h.Fatalf("redis-benchmark: %v", err)
 	}
-	return []string{"SET", key, value}
-}
-
-// measures reports whether any cell has the named command.
-func (o options) measures(op string) bool {
-	return slices.ContainsFunc(o.cells, func(c cell) bool { return c.op == op })
+	rows, err := csv.NewReader(bytes.NewReader(out)).ReadAll()
+	if err != nil || len(rows) != 2 || len(rows[1]) < 2 {
+		h.Fatalf("redis-benchmark printed %q", out)
+	}
+	rate, err := strconv.ParseFloat(rows[1][1], 64)
+	h.must(err)
+	return page.Sample{PerSecond: int64(rate)}, (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds()
 }
 
 // send executes a pipeline, and returns an error if any of its commands fails.
@@ -93,88 +141,9 @@ func send(client *testkit.Client, batch [][]string) error {
 	return nil
 }
 
-// hashCommand returns an HSET command that stores a session as a hash.
-func hashCommand(key, value string) []string {
-	cmd := []string{"HSET", key}
-	for f := range hashFields {
-		cmd = append(cmd, "field"+strconv.Itoa(f), value[:len(value)/hashFields])
-	}
-	return cmd
-}
-
-// measure runs one workload against sys.
-func measure(sys system, o op, c cell, opts options) (result, error) {
-	l, err := sys.load(o, c, opts)
-	if err != nil {
-		return result{}, err
-	}
-	defer l.close()
-	return l.sample(sys, c, opts)
-}
-
-// load connects a load generator to the system and sends the first batch on each connection.
-func (sys system) load(o op, c cell, opts options) (*load, error) {
-	addr, tlsConfig := sys.addr, (*tls.Config)(nil)
-	if sys.tls != nil {
-		addr, tlsConfig = sys.tls.addr, sys.tls.tls
-	}
-	l, err := newLoad(addr, tlsConfig, o, c, opts)
-	if err != nil {
-		return nil, err
-	}
-	if err := l.begin(); err != nil {
-		l.close()
-		return nil, err
-	}
-	return l, nil
-}
-
-// sample warms up sys and takes one measurement. Between samples, each connection is idle and has
-// one pipeline's replies waiting to be read.
-func (l *load) sample(sys system, c cell, opts options) (result, error) {
-	if err := l.run(opts.warmup, false); err != nil {
-		return result{}, err
-	}
-	before, masterBefore, err := sys.cpuSeconds()
-	if err != nil {
-		return result{}, err
-	}
-	l.done = 0
-	l.hist.Reset()
-	start := testkit.Now()
-	if err := l.run(opts.duration, true); err != nil {
-		return result{}, err
-	}
-	took := (testkit.Now() - start).Seconds()
-	after, masterAfter, err := sys.cpuSeconds()
-	if err != nil {
-		return result{}, err
-	}
-	if l.done == 0 {
-		return result{}, fmt.Errorf("no commands completed")
-	}
-	const unit = 100_000
-	return result{
-		system: sys.name, cell: c,
-		perSecond: float64(l.done) / took,
-		p50:       time.Duration(l.hist.ValueAtQuantile(50)) * time.Microsecond,
-		p99:       time.Duration(l.hist.ValueAtQuantile(99)) * time.Microsecond,
-		cpu:       (after - before) / float64(l.done) * unit,
-		masterCPU: (masterAfter - masterBefore) / float64(l.done) * unit,
-	}, nil
-}
-
-// cpuSeconds returns the CPU time used so far by all of the system's processes and by its master.
-func (sys system) cpuSeconds() (all, master float64, err error) {
-	for _, pid := range sys.pids {
-		t, err := testkit.CPUSeconds(pid)
-		if err != nil {
-			return 0, 0, err
-		}
-		all += t
-		if pid == sys.master {
-			master = t
-		}
-	}
-	return all, master, nil
+// cpuSeconds returns the CPU time that a process has used so far.
+func cpuSeconds(h *host, pid int) float64 {
+	t, err := testkit.CPUSeconds(pid)
+	h.must(err)
+	return t
 }

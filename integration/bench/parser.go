@@ -18,13 +18,6 @@ type parser struct {
 	complete int    // number of complete replies
 	line     []byte // partial line carried over from the previous read
 	skip     int    // bytes remaining in the current bulk string, including CRLF
-	elements int    // elements remaining in the current array, including nested arrays
-
-	// If entries is set, every array must be a reply of XREADGROUP with one entry. The parser then
-	// appends the entry's ID to ids, followed by CRLF.
-	entries bool
-	ids     []byte
-	ended   int // elements of the current reply that have ended
 }
 
 // feed parses the next chunk of the stream.
@@ -32,13 +25,10 @@ func (p *parser) feed(b []byte) error {
 	for len(b) > 0 {
 		if p.skip > 0 {
 			n := min(p.skip, len(b))
-			if p.entries && p.ended == 1 { // the ID follows the key
-				p.ids = append(p.ids, b[:n]...)
-			}
 			p.skip -= n
 			b = b[n:]
 			if p.skip == 0 {
-				p.end()
+				p.complete++
 			}
 			continue
 		}
@@ -63,32 +53,14 @@ func (p *parser) feed(b []byte) error {
 	return nil
 }
 
-// end records the end of a string or integer, which is either a whole reply or an array element.
-func (p *parser) end() {
-	if p.elements > 0 {
-		p.elements--
-	}
-	if p.ended++; p.elements == 0 {
-		p.complete++
-		p.ended = 0
-	}
-}
-
-// head parses the first line of a reply or array element.
+// head parses the first line of a reply.
 func (p *parser) head(line []byte) error {
 	if len(line) == 0 {
 		return fmt.Errorf("empty line in reply")
 	}
 	switch line[0] {
 	case '+', ':':
-		p.end()
-		return nil
-	case '*':
-		n, err := strconv.Atoi(string(line[1:]))
-		if err != nil || n < 1 || p.elements > 0 && !p.entries {
-			return fmt.Errorf("unexpected reply %q", line)
-		}
-		p.elements = max(p.elements-1, 0) + n
+		p.complete++
 		return nil
 	case '$':
 		n, err := strconv.Atoi(string(line[1:]))

@@ -3,295 +3,175 @@
 package main
 
 import (
-	"math/rand/v2"
+	"cmp"
+	"fmt"
 	"net"
 	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/holdfast/holdfast/integration/bench/page"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// System names, in the order in which they are measured and reported.
+// The names of the systems.
 const (
-	everysec    = "redis-everysec"
-	always      = "redis-always"
-	wait        = "redis-always-wait"
-	waitBatch   = "redis-always-wait-batch"
-	holdfast    = "holdfast"
-	leased      = "holdfast-lease" // this and the following systems run only if listed in -systems
-	withStandby = "holdfast-standby"
-	withPolicy  = "holdfast-policy" // only in the policies section
-	redisTLS    = "redis-tls"
-	holdfastTLS = "holdfast-tls"
-	baseline    = "holdfast-before" // only with -against
+	holdfast      = "holdfast"
+	before        = "holdfast-before"
+	leased        = "holdfast-lease"
+	withStandby   = "holdfast-standby"
+	holdfastCheck = "holdfast-crosscheck"
+	redis         = "redis"
+	rewrites      = "redis-rewrites"
+	durable       = "redis-durable"
+	redisCheck    = "redis-crosscheck"
+	valkey        = "valkey"
 )
 
-// replicas is the number of replicas in each system.
-const replicas = 2
-
-// systemNames returns the systems that are measured by default.
 func systemNames() []string {
-	return slices.Concat([]string{everysec}, otherNames(), []string{always, wait, waitBatch, holdfast})
+	return []string{holdfast, leased, withStandby, holdfastCheck, redis, rewrites, durable, redisCheck, valkey}
 }
 
-// knownSystems returns all systems that -systems accepts.
-func knownSystems() []string {
-	return append(systemNames(), leased, withStandby, redisTLS, holdfastTLS)
-}
+// nodes is the number of servers in each system: a master and two replicas.
+const nodes = 3
 
-// describe returns a one-line description of the named system.
-func describe(name string) string {
-	if name == everysec || slices.Contains(otherNames(), name) {
-		return redisOf(name).String() + ", 1 master + 2 replicas, appendfsync everysec"
-	}
-	switch name {
-	case withStandby:
-		return "3 nodes, with a single-node standby cluster attached"
-	case always:
-		return "1 master + 2 replicas, appendfsync always"
-	case wait:
-		return "like redis-always, each write followed by `WAIT 1 0`"
-	case waitBatch:
-		return "like redis-always, one `WAIT 1 0` at the end of each pipeline"
-	case leased:
-		return "3 nodes, `read-mode lease`"
-	case redisTLS:
-		return "like redis-everysec, with TLS for clients"
-	case holdfastTLS:
-		return "3 nodes, with TLS for clients"
-	case baseline:
-		return "3 nodes, default settings, built at the earlier commit"
-	default:
-		return "3 nodes, default settings"
-	}
-}
-
-// system is a running system under test.
+// system describes a system under test.
 type system struct {
-	name string
-	addr string // address of the master
-	pids []int  // all server processes
-	ops  []op
-
-	master int // process ID of the master
-	// check, if not nil, returns an error if the system has shed work that it should be doing.
-	check func() error
-
-	tls *tlsEndpoint // if not nil, the load is sent here instead of to addr
+	Label      string
+	Path       string // of the server; empty if it is not available
+	Args       []string
+	Redis      bool // the server is Redis or Valkey
+	Wait       bool // each pipeline ends with WAIT
+	Standby    bool
+	CrossCheck bool // redis-benchmark generates the load
 }
 
-// op describes a command to benchmark.
-type op struct {
-	name       string
-	build      func(b []byte, key, value string) []byte // appends one command
-	perCommand func(b []byte) []byte                    // appended after each command, if not nil
-	perBatch   func(b []byte) []byte                    // appended after each pipeline, if not nil
-	// minPipeline is the smallest pipeline depth at which the command is measured.
-	minPipeline int
-	// newKeys makes every command use a key that was not used before, and an empty value.
-	newKeys bool
-	// pair, if not nil, replaces build. It is called for each request, and appends two commands
-	// that count as one.
-	pair func(b []byte, value string) []byte
-	// acknowledge, if not nil, appends the XACK for an entry; see load.consume.
-	acknowledge func(b []byte, id string) []byte
-}
-
-// op returns the command for cell c and reports whether the system supports that cell.
-func (sys *system) op(c cell) (o op, supported bool) {
-	i := slices.IndexFunc(sys.ops, func(o op) bool { return o.name == c.op && o.minPipeline <= c.pipeline })
-	if i < 0 {
-		return op{}, false
-	}
-	return sys.ops[i], true
-}
-
-// writeOps returns the write commands to measure. A session is either a string or a hash of
-// hashFields fields with the same total size. One sorted set indexes all sessions by expire time,
-// and each user has a set of sessions. saddLarge adds new members to a single set.
-func writeOps() []op {
-	return []op{
-		{name: "SET", build: buildSet},
-		{name: "HSET", build: func(b []byte, key, value string) []byte {
-			return testkit.AppendCommand(b, "HSET", "hash:"+key, "field0", value[:len(value)/hashFields])
-		}},
-		{name: "ZADD", build: func(b []byte, key, _ string) []byte {
-			return testkit.AppendCommand(b, "ZADD", largeSortedSet, randomScore(), key)
-		}},
-		{name: "SADD", build: func(b []byte, key, _ string) []byte {
-			return testkit.AppendCommand(b, "SADD", "user:"+key[:len(key)-1], key)
-		}},
-		{name: saddLarge, newKeys: true, build: func(b []byte, key, _ string) []byte {
-			return testkit.AppendCommand(b, "SADD", largeSet, key)
-		}},
-	}
-}
-
-// saddLarge is the name of the workload that adds members to largeSet.
-const saddLarge = "SADD-large"
-
-// Keys of the collections that have a member for every session.
-const (
-	largeSortedSet = "ends"
-	largeSet       = "live"
-)
-
-// randomScore returns an expire time in a range of half an hour.
-func randomScore() string {
-	return strconv.Itoa(1_700_000_000_000 + rand.IntN(1_800_000)) //nolint:gosec // not security-sensitive
-}
-
-func readOps() []op {
-	return []op{
-		{name: "GET", build: buildGet},
-		{name: "HGETALL", build: func(b []byte, key, _ string) []byte { return testkit.AppendCommand(b, "HGETALL", "hash:"+key) }},
-	}
-}
-
-// hashFields is the number of fields in a session hash.
-const hashFields = 6
-
-// opNames returns the command names in report order.
-func opNames() []string {
-	return []string{"SET", "GET", "HSET", "HGETALL", "ZADD", "SADD", saddLarge, publish}
-}
-
-func buildSet(b []byte, key, value string) []byte {
-	return testkit.AppendCommand(b, "SET", key, value)
-}
-
-func buildGet(b []byte, key, _ string) []byte { return testkit.AppendCommand(b, "GET", key) }
-
-func appendWait(b []byte) []byte { return testkit.AppendCommand(b, "WAIT", "1", "0") }
-
-// start starts the named system, which runs until h is closed.
-func start(h *host, name string, opts options) system {
-	writes := writeOps()
-	all := slices.Concat(writeOps(), readOps(), releaseOps(), []op{{name: publish, build: buildPublish}})
-	for _, s := range opts.streams {
-		all = append(all, s.ops()...)
-	}
-	if opts.measures(newSession) {
-		all = policyOps(opts.keys)
-	}
+// system returns the named system.
+func (o options) system(name string) system {
+	ours := system{Label: page.Holdfast, Path: o.binary, Args: o.args}
+	theirs := system{Label: baseline().String(), Path: baseline().Path, Redis: true, Args: []string{"--auto-aof-rewrite-percentage", "0"}}
 	switch name {
-	case holdfast:
-		return startHoldfast(h, opts, name, all)
-	case withPolicy:
-		sys := startHoldfast(h, opts, name, all)
-		sys.check = setPolicy(h, sys.addr)
-		return sys
-	case withStandby:
-		sys := startHoldfast(h, opts, name, all)
-		sys.check = attachStandby(h, opts, sys.addr)
-		return sys
+	case before:
+		ours.Label, ours.Path = ours.Label+page.Before, o.before
 	case leased:
-		opts.args = append(slices.Clone(opts.args), "--read-mode", "lease")
-		return startHoldfast(h, opts, name, all)
-	case redisTLS, holdfastTLS:
-		return startTLS(h, opts, name, all)
-	case baseline:
-		opts.path = testkit.BinaryAt(h, opts.against)
-		return startHoldfast(h, opts, name, all)
-	case wait:
-		for i := range writes {
-			writes[i].perCommand = appendWait
-		}
-		return startRedis(h, opts, name, "always", writes)
-	case waitBatch:
-		for i := range writes {
-			writes[i].perBatch, writes[i].minPipeline = appendWait, 2
-		}
-		return startRedis(h, opts, name, "always", writes)
-	case always:
-		return startRedis(h, opts, name, "always", all)
-	default:
-		return startRedis(h, opts, name, "everysec", all)
+		ours.Label, ours.Args = ours.Label+page.WithLease, append(slices.Clone(o.args), "--read-mode", "lease")
+	case withStandby:
+		ours.Label, ours.Standby = ours.Label+page.WithStandby, true
+	case holdfastCheck:
+		ours.Label, ours.CrossCheck = ours.Label+page.CrossCheck, true
+	case rewrites:
+		theirs.Label, theirs.Args = theirs.Label+page.WithRewrites, nil
+	case durable:
+		theirs.Label, theirs.Args, theirs.Wait = theirs.Label+page.Durable, append(theirs.Args, "--appendfsync", "always"), true
+	case redisCheck:
+		theirs.Label, theirs.CrossCheck = theirs.Label+page.CrossCheck, true
+	case valkey:
+		b := newest(installed(), "Valkey")
+		theirs.Label, theirs.Path = b.String(), b.Path
 	}
+	if strings.HasPrefix(name, holdfast) {
+		return ours
+	}
+	return theirs
 }
 
-// startTLS starts a system whose master also listens on a TLS port.
-func startTLS(h *host, opts options, name string, ops []op) system {
-	directives, client := newCertificates(h)
+// installed returns the Redis and Valkey servers on the PATH.
+var installed = sync.OnceValue(testkit.RedisBinaries)
+
+// baseline returns the server to which ratios refer: Redis 7.0, or else the newest Redis. If there
+// is none, the result fails to start.
+func baseline() testkit.RedisBinary {
+	missing := testkit.RedisBinary{Path: "redis-server", Product: "Redis"}
+	candidates := []testkit.RedisBinary{newest(installed(), "Redis 7.0."), newest(installed(), "Redis"), missing}
+	return candidates[slices.IndexFunc(candidates, func(b testkit.RedisBinary) bool { return b.Path != "" })]
+}
+
+// newest returns the newest server whose name and version start with prefix, or the zero value.
+func newest(servers []testkit.RedisBinary, prefix string) (found testkit.RedisBinary) {
+	for _, b := range servers {
+		if strings.HasPrefix(b.String(), prefix) && slices.Compare(b.Version, found.Version) > 0 {
+			found = b
+		}
+	}
+	return found
+}
+
+// running is a system that has been started.
+type running struct {
+	addrs  []string // by host
+	master int      // index in addrs
+	pid    int      // of the master
+}
+
+// start starts the system, which runs until h is closed. If network is not nil, each server runs
+// on one of its hosts.
+func (s system) start(h *host, network *testkit.Network) (r running) {
+	if s.Redis {
+		return s.startRedis(h, network)
+	}
+	cluster := testkit.StartCluster(h, testkit.ClusterOptions{Size: nodes, Path: s.Path, Args: s.Args, Network: network})
+	r.master = cluster.WaitHealthy(time.Minute)
+	r.pid = cluster.Nodes[r.master].Pid()
+	for _, n := range cluster.Nodes {
+		r.addrs = append(r.addrs, n.Addr())
+	}
+	if s.Standby {
+		// The standby has only one node, because it takes CPU time from the primary cluster that it
+		// would not take in another data center.
+		standby := testkit.StartCluster(h, testkit.ClusterOptions{Size: 1, Path: s.Path}).Nodes[0]
+		cmd := exec.CommandContext(h.Context(), s.Path, "standby", "start", "--from", r.addrs[r.master], "--server", standby.Addr()) //nolint:gosec // the path comes from a flag
+		if out, err := cmd.CombinedOutput(); err != nil {
+			h.Fatalf("holdfast standby start: %v: %s", err, out)
+		}
+	}
+	return r
+}
+
+func (s system) startRedis(h *host, network *testkit.Network) (r running) {
 	first := testkit.Ports(h)
-	port := func(i int) []string { return append(slices.Clone(directives), "--tls-port", strconv.Itoa(first+i)) }
-	var sys system
-	master := 0
-	if name == redisTLS {
-		opts.master = port(0)
-		sys = startRedis(h, opts, name, "everysec", ops)
-	} else {
-		sys, master = startNodes(h, opts, name, ops, port)
+	// Without a limit on its output buffer, a replica that lags is not disconnected.
+	args := append([]string{
+		"--protected-mode", "no", "--save", "", "--appendonly", "yes", "--appendfsync", "everysec",
+		"--repl-diskless-sync-delay", "0", "--client-output-buffer-limit", "replica 0 0 0",
+	}, s.Args...)
+	for i := range nodes {
+		ip, port := "127.0.0.1", strconv.Itoa(first+i)
+		c := testkit.Command{Name: "redis-" + port, Path: s.Path, Dir: h.TempDir()}
+		if network != nil {
+			c.Host, ip = network.Host(i), network.Host(i).Addr()
+		}
+		c.Args = append(slices.Clone(args), "--bind", ip, "--port", port, "--dir", c.Dir)
+		p := testkit.NewProcess(h, c)
+		p.Start()
+		r.addrs, r.pid = append(r.addrs, net.JoinHostPort(ip, port)), cmp.Or(r.pid, p.Pid())
+		var client *testkit.Client
+		testkit.Eventually(h, time.Minute, s.Label+" listens", func() (err error) {
+			client, err = testkit.Dial(r.addrs[i], stallTimeout)
+			return err
+		})
+		h.Cleanup(func() { // stops a rewrite, whose process would outlive the server
+			_, _ = client.Do("CONFIG", "SET", "appendonly", "no")
+			_ = client.Close()
+		})
+		if i == 0 {
+			args = append(args, "--replicaof", ip, port)
+		}
 	}
-	sys.tls = &tlsEndpoint{net.JoinHostPort(opts.host, strconv.Itoa(first+master)), client}
-	return sys
+	return r
 }
 
-func startRedis(h *host, opts options, name, fsync string, ops []op) system {
-	directives := []string{"--bind", "127.0.0.1 -::1", "--appendonly", "yes", "--appendfsync", fsync}
-	master := testkit.StartRedisBinary(h, redisOf(name).Path, append(slices.Clone(directives), opts.master...)...)
-	sys := system{name: name, addr: net.JoinHostPort(opts.host, strconv.Itoa(master.Port)), pids: []int{master.Pid()}, master: master.Pid(), ops: ops}
-	for range replicas {
-		sys.pids = append(sys.pids, testkit.StartReplica(h, master, directives...).Pid())
+// checkReplicas returns an error unless all replicas catch up with the master within limit, and a
+// standby is connected if the system has one.
+func (s system) checkReplicas(h *host, master *testkit.Client, limit time.Duration) error {
+	master.MustDo(h, "INCR", "probe")
+	if n := master.MustDo(h, "WAIT", strconv.Itoa(nodes-1), strconv.FormatInt(limit.Milliseconds(), 10)).Int(); n < nodes-1 {
+		return fmt.Errorf("only %d replicas caught up within %v", n, limit)
 	}
-	return sys
-}
-
-func startHoldfast(h *host, opts options, name string, ops []op) system {
-	sys, _ := startNodes(h, opts, name, ops, nil)
-	return sys
-}
-
-// startNodes starts a three-node cluster and returns it along with the master's index. If nodeArgs
-// is not nil, it supplies extra flags for each node.
-func startNodes(h *host, opts options, name string, ops []op, nodeArgs func(i int) []string) (sys system, master int) {
-	var proxy *delayProxy
-	if opts.delay > 0 {
-		proxy = newDelayProxy(h, 1+replicas, opts.delay)
-		opts.args = append(slices.Clone(opts.args), "--peers", proxy.peers())
-	}
-	cluster := testkit.NewCluster(h, testkit.ClusterOptions{Size: 1 + replicas, Path: opts.path, Args: opts.args, Host: opts.host, NodeArgs: nodeArgs})
-	if proxy != nil {
-		proxy.open(h, cluster.Nodes)
-	}
-	for _, n := range cluster.Nodes {
-		n.Start()
-	}
-	master = cluster.WaitHealthy(time.Minute)
-	sys = system{name: name, addr: cluster.Nodes[master].Addr(), master: cluster.Nodes[master].Pid(), ops: ops}
-	for _, n := range cluster.Nodes {
-		sys.pids = append(sys.pids, n.Pid())
-	}
-	return sys, master
-}
-
-// attachStandby starts a standby of the cluster whose master is at addr. The standby has only one
-// node, because it takes CPU time from the primary that it would not take in another data center.
-// attachStandby returns a function that reports whether the standby is still following.
-func attachStandby(h *host, opts options, addr string) (check func() error) {
-	standby := testkit.StartCluster(h, testkit.ClusterOptions{Size: 1, Path: opts.path}).Nodes[0]
-	cmd := exec.CommandContext(h.Context(), opts.binary(h), "standby", "start", "--from", addr, "--server", standby.Addr()) //nolint:gosec // the path comes from a flag
-	if out, err := cmd.CombinedOutput(); err != nil {
-		h.Fatalf("holdfast standby start: %v: %s", err, out)
-	}
-	master := testkit.MustDial(h, addr)
-	check = func() error {
-		state := info(h, master, "replication")["holdfast_replica0"]
-		return testkit.Check(strings.Contains(state, "state=online"), "the standby fell behind and was disconnected")
-	}
-	testkit.Eventually(h, time.Minute, "the standby follows", check)
-	return check
-}
-
-// binary returns the path of the Holdfast binary to measure, building it if necessary.
-func (o options) binary(h *host) string {
-	if o.path == "" {
-		return testkit.Binary(h)
-	}
-	return o.path
+	online := strings.Contains(info(h, master, "replication")["holdfast_replica0"], "state=online")
+	return testkit.Check(online || !s.Standby, "the standby is not connected")
 }
 
 // info returns the fields of an INFO section.

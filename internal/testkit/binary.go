@@ -40,37 +40,14 @@ func Binary(tb testing.TB, tags ...string) string {
 		return ready
 	}
 	key := strings.Join(tags, ",")
-	return buildOnce(tb, key, func() source { return source{Root(), "cmd/holdfast", key} })
+	return buildOnce(tb, key, "cmd/holdfast", key)
 }
 
 // Program builds the main package in dir, relative to the repository root, and returns the binary's
 // path. The package is built once per test run.
 func Program(tb testing.TB, dir string) string {
 	tb.Helper()
-	return buildOnce(tb, strings.ReplaceAll(dir, "/", "-"), func() source { return source{Root(), dir, ""} })
-}
-
-// BinaryAt returns the path of a holdfast binary built from the given commit. The binary is built
-// once per test run. BinaryAt skips the test if the commit is missing, as in a shallow clone.
-func BinaryAt(tb testing.TB, commit string) string {
-	tb.Helper()
-	return buildOnce(tb, commit, func() source {
-		if err := run(Root(), "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
-			Unavailable(tb, "cannot build earlier release: commit %s not found: %v", commit, err)
-		}
-		tree := filepath.Join(tb.TempDir(), "tree")
-		archive := tree + ".tar"
-		for _, args := range [][]string{
-			{"mkdir", tree},
-			{"git", "archive", "-o", archive, commit},
-			{"tar", "-xf", archive, "-C", tree},
-		} {
-			if err := run(Root(), args...); err != nil {
-				tb.Fatal(err)
-			}
-		}
-		return source{tree, "cmd/holdfast", ""}
-	})
+	return buildOnce(tb, strings.ReplaceAll(dir, "/", "-"), dir, "")
 }
 
 // run executes a command in dir and waits for it to exit.
@@ -83,12 +60,9 @@ func run(dir string, args ...string) error {
 	return nil
 }
 
-// source identifies a main package by its directory relative to root, along with its build tags.
-type source struct{ root, dir, tags string }
-
 // buildOnce returns the path of the named binary. It builds the binary unless a process of this
 // test run has done so. Builds take turns, so that no package is compiled twice.
-func buildOnce(tb testing.TB, name string, from func() source) string {
+func buildOnce(tb testing.TB, name, dir, tags string) string {
 	tb.Helper()
 	path := filepath.Join(runDir(tb), "holdfast-"+strings.ReplaceAll(name, ",", "-"))
 	if _, err := os.Stat(path); err == nil {
@@ -103,24 +77,24 @@ func buildOnce(tb testing.TB, name string, from func() source) string {
 		tb.Fatal(err)
 	}
 	if _, err := os.Stat(path); err != nil {
-		build(tb, from(), path)
+		build(tb, dir, tags, path)
 	}
 	return path
 }
 
-// build compiles s with CGO_ENABLED=0, like a release build. The file appears at path only when it
-// is complete.
-func build(tb testing.TB, s source, path string) {
+// build compiles the main package in dir with CGO_ENABLED=0, like a release build. The file appears
+// at path only when it is complete.
+func build(tb testing.TB, dir, tags, path string) {
 	tb.Helper()
-	cmd := exec.CommandContext(context.Background(), "go", "build", "-tags", s.tags, "-o", path+".new") //nolint:gosec // tags come from tests
+	cmd := exec.CommandContext(context.Background(), "go", "build", "-tags", tags, "-o", path+".new") //nolint:gosec // tags come from tests
 	if testing.Testing() {
 		// A profile would make the compiler rebuild every package. Benchmark programs do use it.
 		cmd.Args = append(cmd.Args, "-pgo=off")
 	}
-	cmd.Dir = filepath.Join(s.root, s.dir)
+	cmd.Dir = filepath.Join(Root(), dir)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off") // the module may be outside the workspace
 	if out, err := cmd.CombinedOutput(); err != nil {
-		tb.Fatalf("go build %s: %v\n%s", s.dir, err, out)
+		tb.Fatalf("go build %s: %v\n%s", dir, err, out)
 	}
 	if err := os.Rename(path+".new", path); err != nil {
 		tb.Fatal(err)

@@ -17,14 +17,14 @@ type chart struct {
 	panels      []*panel
 }
 
-// panel is a horizontal bar chart if it has bars, and a line chart otherwise.
+// panel is a horizontal bar chart if it has bars, and otherwise a line chart whose x axis is
+// logarithmic.
 type panel struct {
-	title       string
-	bars        []bar
-	reference   float64 // value at which a line crosses the bars; 0 for none
-	points      []point // in order of x for each system
-	xLabel      string
-	logarithmic bool // the y axis
+	title     string
+	bars      []bar
+	reference float64 // value at which a line crosses the chart; 0 for none
+	points    []point // in order of x for each system
+	xLabel    string
 }
 
 // bar is one figure. Consecutive bars of the same group share a label.
@@ -192,14 +192,11 @@ func (v *canvas) bars(p *panel, x, top, width float64) float64 {
 
 func (v *canvas) lines(p *panel, x, y, width float64) float64 {
 	left, right, top, bottom := x+42, x+width-10, y+12, y+12+plotHeight
-	xMax, yMin, yMax := 0.0, math.Inf(1), 0.0
+	xMin, xMax, yMax := math.Inf(1), 0.0, p.reference
 	for _, pt := range p.points {
-		xMax, yMin, yMax = max(xMax, pt.x), min(yMin, pt.y), max(yMax, pt.y)
+		xMin, xMax, yMax = min(xMin, pt.x), max(xMax, pt.x), max(yMax, pt.y)
 	}
-	xAxis, yAxis := linearAxis(xMax), linearAxis(yMax)
-	if p.logarithmic {
-		yAxis = logAxis(yMin, yMax)
-	}
+	xAxis, yAxis := logAxis(xMin, xMax), linearAxis(yMax)
 	atX := func(x float64) float64 { return left + xAxis.fraction(x)*(right-left) }
 	atY := func(y float64) float64 { return bottom - yAxis.fraction(y)*plotHeight }
 	for _, tick := range xAxis.ticks {
@@ -210,6 +207,7 @@ func (v *canvas) lines(p *panel, x, y, width float64) float64 {
 		v.line(left, atY(tick), right, atY(tick), "grid")
 		v.text(left-6, atY(tick)+4, "muted end", fmt.Sprintf("%.6g", tick))
 	}
+	v.line(left, atY(p.reference), right, atY(p.reference), "ink")
 	v.text((left+right)/2, bottom+33, "muted middle", p.xLabel)
 	for _, system := range slices.Backward(v.systems) {
 		var path []string
@@ -229,9 +227,6 @@ type axis struct {
 
 // linearAxis returns an axis from 0 to largest, with at most seven ticks at round numbers.
 func linearAxis(largest float64) axis {
-	if largest <= 0 {
-		largest = 1
-	}
 	const maxSteps = 6
 	unit := math.Pow10(int(math.Floor(math.Log10(largest / maxSteps))))
 	step := unit * find([]float64{1, 2, 5, 10, 20}, func(f float64) bool { return f*unit*maxSteps >= largest*0.99 })
@@ -244,7 +239,8 @@ func linearAxis(largest float64) axis {
 
 // logAxis returns an axis with a tick at each power of ten. It covers the given positive values.
 func logAxis(smallest, largest float64) axis {
-	low, high := math.Floor(math.Log10(smallest)), math.Floor(math.Log10(largest))+1
+	low := math.Floor(math.Log10(smallest * 1.01))
+	high := max(low+1, math.Ceil(math.Log10(largest*0.99)))
 	a := axis{fraction: func(value float64) float64 { return (math.Log10(value) - low) / (high - low) }}
 	for e := low; e <= high; e++ {
 		a.ticks = append(a.ticks, math.Pow10(int(e)))

@@ -2,13 +2,14 @@
 // docs/benchmarks, which has one JSON file for each section. It measures nothing.
 //
 // A document receives a table between the lines "<!-- bench: NAME -->" and "<!-- end of bench -->".
-// Charts are written to docs/images.
+// Charts are written to docs/images, and a block with the name of a chart's file shows the chart.
 package page
 
 import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -42,9 +43,6 @@ func (r Run) String() string {
 	case r.Seconds > 0:
 		text += fmt.Sprintf(", duration %g s", r.Seconds)
 	}
-	if r.Scale < 1 {
-		return "PROVISIONAL: reduced sizes. " + text + "."
-	}
 	return text + "."
 }
 
@@ -58,9 +56,8 @@ type output struct {
 func (r Results) generate() output {
 	o := output{map[string]string{}, map[string]chart{}}
 	for name, add := range map[string]func(output, Run){
-		"throughput": r.throughput, "latency": r.latency, "memory": r.memory, "connections": r.connections,
-		"failover": r.failover, "partition": r.partition, "expiry": r.expiry, "churn": r.churn,
-		"streams": r.streams, "policies": r.policies,
+		"throughput": r.throughput, "latency": r.latency, "network": r.network, "sessions": r.sessions,
+		"growth": r.growth, "memory": r.memory, "failover": r.failover, "partition": r.partition,
 	} {
 		if run, ok := r.Runs[name]; ok {
 			add(o, run)
@@ -74,13 +71,16 @@ func (r Results) Tables() string {
 	var b strings.Builder
 	tables := r.generate().tables
 	for _, name := range slices.Sorted(maps.Keys(tables)) {
-		fmt.Fprintf(&b, "\n## %s\n\n%s", name, tables[name])
+		if tables[name] != "" {
+			fmt.Fprintf(&b, "\n## %s\n\n%s", name, tables[name])
+		}
 	}
 	return b.String()
 }
 
 // Save replaces the saved results of a section in the repository at root, and regenerates the
-// documentation.
+// documentation. If there are Objections to the results, Save only keeps them for Amend, and
+// returns an error.
 func Save(root, section string, r Results) error {
 	text, err := json.MarshalIndent(r, "", " ")
 	if err != nil {
@@ -88,10 +88,37 @@ func Save(root, section string, r Results) error {
 	}
 	// Put each innermost object on one line, so that a row of results is a line of the file.
 	text = regexp.MustCompile(`\{[^{}]*\}`).ReplaceAllFunc(text, func(row []byte) []byte { return bytes.Join(bytes.Fields(row), []byte(" ")) })
-	if err := replaceFile(filepath.Join(root, resultsDir, section+".json"), append(text, '\n')); err != nil {
+	text = append(text, '\n')
+	refused := filepath.Join(root, resultsDir, section+refusedSuffix)
+	if list := r.Objections(); len(list) > 0 {
+		return errors.Join(fmt.Errorf("results kept in %s, but not published:\n%s", refused, strings.Join(list, "\n")), replaceFile(refused, text))
+	}
+	if err := replaceFile(filepath.Join(root, resultsDir, section+".json"), text); err != nil {
 		return err
 	}
+	_ = os.Remove(refused) // usually does not exist
 	return Update(root)
+}
+
+// refusedSuffix ends the name of a file with results that Save has refused to publish.
+const refusedSuffix = ".refused"
+
+// Amend returns the throughput results that Save last refused, updated with those in r.
+func Amend(root string, r Results) (Results, error) {
+	var old Results
+	if err := old.read(filepath.Join(root, resultsDir, "throughput"+refusedSuffix)); err != nil {
+		return r, err
+	}
+	run := old.Runs["throughput"]
+	if run.Date = r.Runs["throughput"].Date; run != r.Runs["throughput"] {
+		return r, errors.New("the refused results were measured with other settings; measure all commands")
+	}
+	for i, l := range old.Throughput {
+		if again := lookup(r.Throughput, l.System, l.Workload); again.System != "" {
+			old.Throughput[i] = again
+		}
+	}
+	return old, nil
 }
 
 // Update regenerates the documentation in the repository at root from the saved results.
@@ -129,6 +156,7 @@ func Stale(root string) (map[string]string, error) {
 	files := map[string]string{}
 	for name, c := range o.charts {
 		files["docs/images/"+name+".svg"] = c.svg()
+		o.tables[name+".svg"] = fmt.Sprintf("![%s](images/%s.svg)\n", c.title, name)
 	}
 	for _, name := range []string{"README.md", "docs/performance.md", "docs/choosing.md"} {
 		text, err := os.ReadFile(filepath.Join(root, name)) //nolint:gosec // a file of the repository
@@ -137,6 +165,7 @@ func Stale(root string) (map[string]string, error) {
 		}
 		files[name] = fillBlocks(string(text), o.tables)
 	}
+	files["README.md"] = strings.ReplaceAll(files["README.md"], "](images/", "](docs/images/")
 	maps.DeleteFunc(files, func(name, want string) bool {
 		got, err := os.ReadFile(filepath.Join(root, name)) //nolint:gosec // a file of the repository
 		return err == nil && string(got) == want
@@ -151,15 +180,21 @@ func load(root string) (r Results, err error) {
 		return r, err
 	}
 	for _, path := range paths {
-		text, err := os.ReadFile(path) //nolint:gosec // a file of the repository
-		if err != nil {
-			return r, err
-		}
-		if err := json.Unmarshal(text, &r); err != nil {
-			return r, fmt.Errorf("%s: %w", path, err)
-		}
+		err = errors.Join(err, r.read(path))
 	}
-	return r, nil
+	return r, err
+}
+
+// read adds the results in a file to r.
+func (r *Results) read(path string) error {
+	text, err := os.ReadFile(path) //nolint:gosec // a file of the repository
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(text, r); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
 }
 
 var block = regexp.MustCompile(`(?s)(<!-- bench: (\S+) -->\n).*?(<!-- end of bench -->)`)
@@ -168,6 +203,9 @@ var block = regexp.MustCompile(`(?s)(<!-- bench: (\S+) -->\n).*?(<!-- end of ben
 func fillBlocks(document string, tables map[string]string) string {
 	return block.ReplaceAllStringFunc(document, func(old string) string {
 		m := block.FindStringSubmatch(old)
+		if tables[m[2]] == "" && strings.HasSuffix(m[2], ".svg") {
+			return m[1] + m[3]
+		}
 		return m[1] + "\n" + cmp.Or(tables[m[2]], "Not measured yet.\n") + "\n" + m[3]
 	})
 }

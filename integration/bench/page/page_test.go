@@ -5,6 +5,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -30,54 +31,104 @@ func TestDocumentIsCurrent(t *testing.T) {
 	}
 }
 
-func TestChartsAreWellFormed(t *testing.T) {
-	t.Parallel()
-	r, err := load(repository)
-	if err != nil || len(r.generate().charts) == 0 {
-		t.Fatalf("no charts: %v", err)
+const redis = "Redis 7"
+
+func loadOf(system, command string, pipeline int, rounds ...int64) Load {
+	l := Load{System: system, Workload: Workload{Command: command, Connections: Connections, Pipeline: pipeline}}
+	for _, n := range rounds {
+		l.Rounds = append(l.Rounds, Sample{PerSecond: 1000 * n, P50: 1000, P99: 2500, MasterCPU: 1500})
 	}
-	for name, c := range r.generate().charts {
-		c.title += " <&>"
-		svg := c.svg()
-		if err := xml.Unmarshal([]byte(svg), new(struct{})); err != nil {
-			t.Errorf("%s: %v", name, err)
+	return l
+}
+
+// plausible returns throughput results with ordinary noise and one outlier.
+func plausible() Results {
+	return Results{
+		Runs: map[string]Run{"throughput": {Baseline: redis, Scale: 1, Seconds: 10, Rounds: 3}},
+		Throughput: []Load{
+			loadOf(Holdfast, "SET", 1, 40, 46, 35), loadOf(Holdfast, "SET", 16, 150, 160, 100), loadOf(Holdfast, "HSET", 1, 46, 44, 50),
+			loadOf(Holdfast+WithStandby, "SET", 1, 30, 30, 30),
+			loadOf(redis, "SET", 1, 80, 70, 85), loadOf(redis, "SET", 16, 200, 200, 200),
+			loadOf(redis+WithRewrites, "SET", 1, 92, 88, 90), loadOf(redis+CrossCheck, "SET", 1, 95),
+			loadOf(redis+Durable, "SET", 1, 20, 21, 19), loadOf(redis+Durable, "SET", 16, 50, 50, 50),
+		},
+	}
+}
+
+// with returns r with l in place of the results for the same system and workload.
+func (r Results) with(l Load) Results {
+	r.Throughput[slices.IndexFunc(r.Throughput, func(o Load) bool { return o.System == l.System && o.Workload == l.Workload })] = l
+	return r
+}
+
+func TestContradictionsAreRefused(t *testing.T) {
+	t.Parallel()
+	if list := plausible().Objections(); len(list) > 0 {
+		t.Errorf("ordinary noise was refused: %q", list)
+	}
+	failed := loadOf(Holdfast, "SET", 1, 40, 40)
+	failed.Problem = "no master"
+	for want, l := range map[string]Load{
+		"WAIT, SET, pipeline 16: faster than":  loadOf(redis+Durable, "SET", 16, 230, 230, 230),
+		"rewrites on, SET: faster than":        loadOf(redis+WithRewrites, "SET", 1, 95, 100, 100),
+		"standby, SET: faster than":            loadOf(Holdfast+WithStandby, "SET", 1, 55, 55, 55),
+		"slower than without pipelining":       loadOf(Holdfast, "SET", 16, 30, 30, 30),
+		"SET: far slower than HSET":            loadOf(Holdfast, "HSET", 1, 70, 70, 70),
+		"far slower than with redis-benchmark": loadOf(redis+CrossCheck, "SET", 1, 110),
+		"range from 110,000 to 190,000":        loadOf(Holdfast, "SET", 16, 110, 150, 190),
+		"range from 70,000 to 150,000":         loadOf(Holdfast, "SET", 16, 70, 150, 150),
+		"no master":                            failed,
+	} {
+		if list := plausible().with(l).Objections(); len(list) != 1 || !strings.Contains(list[0], want) {
+			t.Errorf("got %q, want %q", list, want)
 		}
-		for _, bad := range []string{"NaN", "Inf", "%!", `width="-`} {
-			if strings.Contains(svg, bad) {
-				t.Errorf("%s contains %q", name, bad)
-			}
+	}
+	for _, run := range []Run{{Scale: 0.5, Seconds: 10, Rounds: 3}, {Scale: 1, Seconds: 9, Rounds: 3}, {Scale: 1, Seconds: 10, Rounds: 2}} {
+		if len(Results{Runs: map[string]Run{"throughput": run}}.Objections()) == 0 {
+			t.Errorf("%+v was accepted", run)
 		}
 	}
 }
 
-// Saving a section updates its tables and its chart, and keeps the other sections and the prose.
-func TestSaveReplacesOneSection(t *testing.T) {
+// Refused results are not published, but measuring a part of them again can make them acceptable.
+// Saving a section keeps the other sections and the prose.
+func TestSaveAndAmend(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	for _, dir := range []string{resultsDir, "docs/images"} {
 		os.MkdirAll(filepath.Join(root, dir), 0o700)
 	}
-	write := func(name, text string) { os.WriteFile(filepath.Join(root, name), []byte(text), 0o600) }
-	save := func(section string, r Results) error {
-		r.Runs = map[string]Run{section: {Scale: 1}}
-		return Save(root, section, r)
+	const end = " -->\n<!-- end of bench -->\nprose\n"
+	for _, name := range []string{"README.md", "docs/choosing.md", "docs/performance.md"} {
+		os.WriteFile(filepath.Join(root, name), []byte("<!-- bench: throughput"+end+"<!-- bench: partition"+end+"<!-- bench: partition.svg"+end), 0o600)
 	}
-	write("README.md", "")
-	write("docs/choosing.md", "")
-	write("docs/performance.md", "<!-- bench: failover -->\n<!-- end of bench -->\nprose\n<!-- bench: partition -->\n<!-- end of bench -->\n")
-	if err := save("failover", Results{Failover: []Failover{{"a", []int64{900, 100, 200}}}}); err != nil {
+	readme := func() string {
+		text, _ := os.ReadFile(filepath.Join(root, "README.md"))
+		return string(text)
+	}
+	if Save(root, "throughput", plausible().with(loadOf(Holdfast, "HSET", 1, 90, 90, 90))) == nil {
+		t.Error("a contradiction was accepted")
+	}
+	if err := Save(root, "partition", Results{Runs: map[string]Run{"partition": {Scale: 1}}, Partition: []Partition{{"b", 1000, 8}}}); err != nil {
 		t.Fatal(err)
 	}
-	for _, lost := range []int{7, 8} {
-		if err := save("partition", Results{Partition: []Partition{{"b", 1000, lost}}}); err != nil {
-			t.Fatal(err)
-		}
+	expect(t, readme(), "Not measured yet.", "](docs/images/partition.svg)")
+
+	again := Results{Runs: map[string]Run{"throughput": {}}, Throughput: []Load{loadOf(Holdfast, "HSET", 1, 41, 42, 43)}}
+	if _, err := Amend(root, again); err == nil {
+		t.Error("results with different settings were combined")
 	}
-	text, _ := os.ReadFile(filepath.Join(root, "docs/performance.md"))
-	svg, _ := os.ReadFile(filepath.Join(root, "docs/images/partition.svg"))
-	expect(t, string(text)+string(svg), "| a | 0.20 s | 0.10 s | 0.90 s |", "\nprose\n", "| b | 1,000 | 8 |", ">8 of 1,000<")
-	if strings.Contains(string(text), "| 7 |") {
-		t.Errorf("the old results remain in\n%s", text)
+	again.Runs = plausible().Runs
+	r, err := Amend(root, again)
+	if err == nil {
+		err = Save(root, "throughput", r)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(t, readme(), "| HSET | 42.0 (41.0–43.0) |", "| SET | 40.0 (35.0–46.0) |", "\nprose\n", "| b | 1,000 | 8 |")
+	if _, err := Amend(root, again); err == nil {
+		t.Error("published results were amended")
 	}
 }
 
@@ -90,40 +141,34 @@ func expect(t *testing.T, text string, wants ...string) {
 	}
 }
 
-// A ratio refers to the baseline's result for the same workload. Problems and reduced sizes are
-// disclosed.
-func TestRatiosReferToBaseline(t *testing.T) {
+// Figures are medians, ratios refer to the same workload, and the charts are well formed.
+func TestTablesAndCharts(t *testing.T) {
 	t.Parallel()
-	row := func(system string, pipeline, perSecond int, problem string) Throughput {
-		return Throughput{System: system, Command: "SET", Pipeline: pipeline, PerSecond: perSecond, Rounds: []int{perSecond}, Problem: problem}
+	r, half := plausible(), loadOf(Holdfast, "SET", 1, 20)
+	half.Offered = 20_000
+	r.Latency = []Load{loadOf(Holdfast, "SET", 1, 40), half}
+	r.Growth = []Growth{{"a", "grows", [2]int{1000, 4000}, [2]int{}}, {"a", "grows in both", [2]int{1000, 4000}, [2]int{1000, 2000}}}
+	r.Memory = []Memory{{"strings", 100, 5, 3 << 20, 2 << 20}, {"strings", 2500, 7, 4 << 20, 4 << 20}}
+	r.Failover = []Failover{{Holdfast, []int64{900, 100, 200}}, {redis, []int64{2000}}}
+	r.Partition = []Partition{{Holdfast, 10, 0}, {redis, 10, 3}}
+	for _, name := range []string{"latency", "growth", "memory", "failover", "partition"} {
+		r.Runs[name] = r.Runs["throughput"]
 	}
-	r := Results{
-		Runs: map[string]Run{"throughput": {Baseline: "old", Scale: 1}, "memory": {Baseline: "old", Scale: 0.5}},
-		Throughput: []Throughput{
-			row(Holdfast, 1, 1000, ""), row("new", 1, 8000, ""), row("old", 1, 4000, ""),
-			row(Holdfast, 16, 9000, "dropped a client"), row("old", 16, 6000, ""),
-		},
-		Memory: []Memory{{Holdfast, "keys", 5, 3 << 20, 0}, {"old", "keys", 5, 2 << 20, 0}},
-	}
-	expect(t, r.Tables(), "| SET | 1,000 (0.25) | 8,000 (2.00) | 4,000 |", "| SET, pipeline 16 | 9,000 (1.50) | – | 6,000 |",
-		"Holdfast, SET, pipeline 16: dropped a client.", "| 5 keys | 3 MiB (1.50) | 2 MiB |\n\nPROVISIONAL")
-}
-
-// Memory counts as released only once it stays below the threshold, and growth ignores the first
-// cycle.
-func TestTimelineVerdicts(t *testing.T) {
-	t.Parallel()
-	timeline := func(system string, mebibytes ...int64) Timeline {
-		line := Timeline{System: system}
-		for i, n := range mebibytes {
-			line.Samples = append(line.Samples, Sample{Millis: int64(i) * 1000, Resident: n << 20})
+	expect(t, r.Tables()+r.summary(),
+		"| SET | 40.0 (35.0–46.0) | 80.0 (70.0–85.0) | 90.0 (88.0–92.0) | **0.50** |", "| 50.0 (50.0–50.0) | **3.00** |",
+		"| 30.0 (30.0–30.0), 1.5 µs | **0.75** |", "the p99 is **2.5 times** the median", "In 1 of 2 cases", "| `grows` after `a` | 1.0 → 4.0 | – |",
+		"| 100 B | **1.50** (3 / 2) |", "| Holdfast | 0.20 s | 0.10 s to 0.90 s |",
+		"executes **2.0 times** as many", "executes **0.50 times** as many, and 0.75 times", "7 sessions of 2.5 kB | 4 MiB |")
+	for name, c := range r.generate().charts {
+		c.title += " <&>"
+		svg := c.svg()
+		if err := xml.Unmarshal([]byte(svg), new(struct{})); err != nil {
+			t.Errorf("%s: %v", name, err)
 		}
-		return line
+		for _, bad := range []string{"NaN", "Inf", "%!", `width="-`} {
+			if strings.Contains(svg, bad) {
+				t.Errorf("%s contains %q", name, bad)
+			}
+		}
 	}
-	r := Results{
-		Runs:   map[string]Run{"expiry": {}, "churn": {}},
-		Expiry: []Timeline{timeline("a", 90, 100, 20, 40, 25, 10), timeline("b", 100, 30)},
-		Churn:  []Timeline{timeline("a", 10, 100, 100, 100, 100, 102), timeline("b", 100, 100, 105, 110, 115, 120)},
-	}
-	expect(t, r.Tables(), "| a | 0 | 100 MiB | 10 MiB | 10% | 4 s |", "| b | 0 | 100 MiB | 30 MiB | 30% | – |", "| +2.0%, not growing | +20.0%, growing |")
 }

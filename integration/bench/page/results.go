@@ -1,84 +1,140 @@
 package page
 
+import (
+	"fmt"
+	"slices"
+)
+
 // Labels of the systems. The suffixes follow the name of a product.
 const (
 	Holdfast     = "Holdfast"
+	Before       = " before"
 	WithStandby  = " with a standby"
-	WithPolicy   = " with a policy"
+	WithLease    = ", lease reads"
 	WithSentinel = " + Sentinel"
-	Always       = ", always"
-	AlwaysWait   = ", always + WAIT"
+	WithRewrites = ", rewrites on"
+	Durable      = ", always + WAIT"
+	CrossCheck   = ", redis-benchmark" // the load comes from redis-benchmark
 )
-
-// ChurnCycles is the number of times that the churn workload repeats its sequence of value sizes.
-const ChurnCycles = 6
 
 // Results holds the measurements of any number of sections. Rows are in display order.
 type Results struct {
-	Runs        map[string]Run `json:"runs"` // by section
-	Throughput  []Throughput   `json:"throughput,omitempty"`
-	Latency     []Latency      `json:"latency,omitempty"`
-	Memory      []Memory       `json:"memory,omitempty"`
-	Collection  *Collection    `json:"collection,omitempty"` // part of the memory section
-	Connections []Connections  `json:"connections,omitempty"`
-	Failover    []Failover     `json:"failover,omitempty"`
-	Partition   []Partition    `json:"partition,omitempty"`
-	Expiry      []Timeline     `json:"expiry,omitempty"`
-	Churn       []Timeline     `json:"churn,omitempty"`
-
-	Streams      []Throughput `json:"streams,omitempty"`
-	StreamMemory []Memory     `json:"stream_memory,omitempty"` // part of the streams section
-	Policies     []Throughput `json:"policies,omitempty"`
+	Runs       map[string]Run `json:"runs"` // by section
+	Throughput []Load         `json:"throughput,omitempty"`
+	Latency    []Load         `json:"latency,omitempty"`
+	Network    []Load         `json:"network,omitempty"`
+	Sessions   []Percentiles  `json:"sessions,omitempty"`
+	Growth     []Growth       `json:"growth,omitempty"`
+	Memory     []Memory       `json:"memory,omitempty"`
+	Failover   []Failover     `json:"failover,omitempty"`
+	Partition  []Partition    `json:"partition,omitempty"`
 }
 
-// Throughput is the result of one system for one command and pipeline depth. The figures are those
-// of the round with the median throughput.
-type Throughput struct {
-	System    string `json:"system"`
-	Command   string `json:"command"`
-	Pipeline  int    `json:"pipeline"`
-	PerSecond int    `json:"per_second"`
-	P99       int64  `json:"p99_us"`
-	MasterCPU int    `json:"master_cpu_ns"`     // per command
-	Rounds    []int  `json:"rounds"`            // commands per second in every round
-	Problem   string `json:"problem,omitempty"` // why the result is not comparable
+// Workload describes the load on a system.
+type Workload struct {
+	Command     string `json:"command"`
+	Connections int    `json:"connections"`
+	Pipeline    int    `json:"pipeline"`
+	Offered     int    `json:"offered_per_second,omitempty"` // 0 for a closed loop
+	Delay       int64  `json:"delay_us,omitempty"`           // added to the round trip between nodes
 }
 
-// Latency is the result of offering commands at a fixed mean rate.
-type Latency struct {
-	System   string `json:"system,omitempty"`
-	Command  string `json:"command,omitempty"`
-	Offered  int    `json:"offered_per_second"`
-	Commands int64  `json:"commands"`
-	Elapsed  int64  `json:"elapsed_us"` // until the last reply
-	P50      int64  `json:"p50_us"`
-	P99      int64  `json:"p99_us"`
-	Max      int64  `json:"max_us"`
+// Connections is the usual number of connections of a Workload.
+const Connections = 50
+
+// String returns the name of the workload in tables and messages.
+func (w Workload) String() string {
+	text := w.Command
+	if w.Delay > 0 {
+		text = fmt.Sprintf("%g ms: %s", ratio(w.Delay, 1000), text)
+	}
+	if w.Offered > 0 {
+		text += " at " + count(w.Offered) + "/s"
+	}
+	if w.Connections == 1 {
+		text += ", 1 connection"
+	}
+	if w.Pipeline > 1 {
+		text += fmt.Sprintf(", pipeline %d", w.Pipeline)
+	}
+	return text
 }
 
-// Memory is the resident memory of one server with one dataset.
+// Load holds the results of one system for one workload.
+type Load struct {
+	System string `json:"system"`
+	Workload
+	Rounds  []Sample `json:"rounds"`
+	Problem string   `json:"problem,omitempty"` // why a round is missing
+}
+
+// Sample is the result of one round. Latency is that of a whole pipeline.
+type Sample struct {
+	PerSecond int64 `json:"per_second"`
+	P50       int64 `json:"p50_us"`
+	P99       int64 `json:"p99_us"`
+	MasterCPU int64 `json:"master_cpu_ns"`           // per command
+	ClientCPU int64 `json:"client_cpu_ns"`           // per command
+	RoundTrip int64 `json:"round_trip_us,omitempty"` // between idle nodes
+}
+
+func perSecond(s Sample) int64 { return s.PerSecond }
+func p50(s Sample) int64       { return s.P50 }
+func p99(s Sample) int64       { return s.P99 }
+func masterCPU(s Sample) int64 { return s.MasterCPU }
+func clientCPU(s Sample) int64 { return s.ClientCPU }
+
+// spread is the median and the range of some figures.
+type spread struct{ median, low, high int64 }
+
+// spreadOf returns the spread of the values, which is zero if there are none.
+func spreadOf(values []int64) spread {
+	v := slices.Sorted(slices.Values(values))
+	if len(v) == 0 {
+		return spread{}
+	}
+	return spread{(v[(len(v)-1)/2] + v[len(v)/2]) / 2, v[0], v[len(v)-1]}
+}
+
+// of returns the spread of one figure over the rounds.
+func (l Load) of(figure func(Sample) int64) spread {
+	var values []int64
+	for _, s := range l.Rounds {
+		values = append(values, figure(s))
+	}
+	return spreadOf(values)
+}
+
+// PerSecond returns the median number of commands per second, or 0 if there are no rounds.
+func (l Load) PerSecond() int64 { return l.of(perSecond).median }
+
+// lookup returns the results of a system for a workload. They have no rounds if there are none.
+func lookup(loads []Load, system string, w Workload) Load {
+	return find(loads, func(l Load) bool { return l.System == system && l.Workload == w })
+}
+
+// Percentiles is the latency of a class of commands in the session workload.
+type Percentiles struct {
+	Name     string   `json:"name"`
+	Commands int64    `json:"commands"`
+	Micros   [4]int64 `json:"p50_p99_p999_max_us"`
+}
+
+// Memory is the resident memory of both servers with one dataset.
 type Memory struct {
-	System   string `json:"system"`
-	Dataset  string `json:"dataset"`
-	Keys     int    `json:"keys"`
-	Resident int64  `json:"resident_bytes"`
-	Peak     int64  `json:"peak_bytes"`
-}
-
-// Collection is Holdfast's GET latency before and during a garbage collection.
-type Collection struct {
-	Keys   int     `json:"keys"`
-	Before Latency `json:"before"`
-	During Latency `json:"during"`
-}
-
-// Connections is the resident memory that an idle connection adds to a server.
-type Connections struct {
-	System   string `json:"system"`
-	Pipeline int    `json:"pipeline"` // depth of the last pipeline on each connection
+	Type     string `json:"type"`
+	Size     int    `json:"mean_bytes"`
 	Count    int    `json:"count"`
-	Each     int64  `json:"bytes_each"`
-	Purged   int64  `json:"bytes_each_after_purge"`
+	Holdfast int64  `json:"holdfast_bytes"`
+	Redis    int64  `json:"redis_bytes"`
+}
+
+// Growth is the CPU time in nanoseconds of one case, on a small and on a large value.
+type Growth struct {
+	Data     string `json:"data"` // the command that built the value
+	Case     string `json:"case"`
+	Holdfast [2]int `json:"holdfast_ns"`
+	Redis    [2]int `json:"redis_ns"` // zero if Redis lacks a command
 }
 
 // Failover is a system's write outage after each of several crashes of its master.
@@ -92,18 +148,4 @@ type Partition struct {
 	System       string `json:"system"`
 	Acknowledged int    `json:"acknowledged"`
 	Lost         int    `json:"lost"`
-}
-
-// Timeline is the memory usage of one server over time.
-type Timeline struct {
-	System  string   `json:"system"`
-	Samples []Sample `json:"samples"`
-}
-
-// Sample is the memory usage of a server at one time.
-type Sample struct {
-	Millis        int64   `json:"at_ms"`
-	Keys          int64   `json:"keys"`
-	Resident      int64   `json:"resident_bytes"`
-	Fragmentation float64 `json:"mem_fragmentation_ratio"`
 }

@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,45 +12,40 @@ import (
 // missing stands for a figure that was not measured.
 const missing = "–"
 
-// table is a Markdown table whose first column is text and whose other columns are figures.
-type table struct{ strings.Builder }
-
-func newTable(first string, columns ...string) *table {
-	t := &table{}
-	t.row(first, columns...)
-	t.WriteString("|---|" + strings.Repeat("--:|", len(columns)) + "\n")
-	return t
+// grid is a Markdown table whose first column is text and whose other columns are figures. Rows and
+// columns are in order of first appearance.
+type grid struct {
+	corner        string
+	rows, columns []string
+	cells         map[[2]string]string
 }
 
-func (t *table) row(first string, cells ...string) {
-	t.WriteString("| " + strings.Join(append([]string{first}, cells...), " | ") + " |\n")
+func (g *grid) set(row, column, text string) {
+	if g.cells == nil {
+		g.cells = map[[2]string]string{}
+	}
+	g.rows, g.columns, g.cells[[2]string{row, column}] = appendNew(g.rows, row), appendNew(g.columns, column), text
+}
+
+// String returns the table, or "" if it has no rows.
+func (g *grid) String() string {
+	if len(g.rows) == 0 {
+		return ""
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "| %s | %s |\n|---|%s\n", g.corner, strings.Join(g.columns, " | "), strings.Repeat("--:|", len(g.columns)))
+	for _, row := range g.rows {
+		b.WriteString("| " + row)
+		for _, column := range g.columns {
+			b.WriteString(" | " + cmp.Or(g.cells[[2]string{row, column}], missing))
+		}
+		b.WriteString(" |\n")
+	}
+	return b.String()
 }
 
 // measured returns the table, followed by a description of the run.
-func (t *table) measured(run Run) string { return t.String() + "\n" + run.String() + "\n" }
-
-// pivot returns a table with a row and a column for each distinct name that place returns, in order
-// of first appearance. The third result of place is the text of the cell.
-func pivot[T any](corner string, results []T, place func(T) (row, column, text string)) *table {
-	var rows, columns []string
-	texts := map[[2]string]string{}
-	for _, r := range results {
-		row, column, text := place(r)
-		rows, columns = appendNew(rows, row), appendNew(columns, column)
-		texts[[2]string{row, column}] = text
-	}
-	t := newTable(corner, columns...)
-	for _, row := range rows {
-		cells := slices.Repeat([]string{missing}, len(columns))
-		for i, column := range columns {
-			if text, ok := texts[[2]string{row, column}]; ok {
-				cells[i] = text
-			}
-		}
-		t.row(row, cells...)
-	}
-	return t
-}
+func (g *grid) measured(run Run) string { return g.String() + "\n" + run.String() + "\n" }
 
 // appendNew appends s to list unless list contains it.
 func appendNew(list []string, s string) []string {
@@ -76,10 +72,15 @@ func ratio[T int | int64](a, b T) float64 { return float64(a) / float64(b) }
 
 func count[T int | int64](n T) string { return humanize.Comma(int64(n)) }
 
-// rate formats commands per second, rounded to hundreds.
-func rate(n int) string { return count((n + 50) / 100 * 100) }
+// rate formats commands per second, rounded to hundreds unless there are few.
+func rate(n int64) string {
+	if n < 10_000 {
+		return count((n + 5) / 10 * 10)
+	}
+	return count((n + 50) / 100 * 100)
+}
 
-func mebibytes(n int64) string { return count((n+1<<19)>>20) + " MiB" }
+func mebibytes(n int64) string { return count((n + 1<<19) >> 20) }
 
 // millis formats microseconds as milliseconds.
 func millis(micros int64) string {

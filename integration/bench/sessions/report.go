@@ -127,9 +127,17 @@ func (r *Report) Write(out io.Writer) error {
 
 func (r *Report) writeLatencies(b *strings.Builder) {
 	b.WriteString("| latency, ms | commands | p50 | p99 | p99.9 | max |\n|---|---:|---:|---:|---:|---:|\n")
+	r.Latencies(func(name string, h *hdrhistogram.Histogram) {
+		fmt.Fprintf(b, "| %s | %d | %s | %s | %s | %s |\n", name, h.TotalCount(), quantile(h, 50), quantile(h, 99), quantile(h, 99.9), quantile(h, 100))
+	})
+}
+
+// Latencies calls visit with each histogram that is not empty. The values are in microseconds, and
+// visit must not change them.
+func (r *Report) Latencies(visit func(name string, h *hdrhistogram.Histogram)) {
 	row := func(name string, h *hdrhistogram.Histogram) {
-		if n := h.TotalCount(); n > 0 {
-			fmt.Fprintf(b, "| %s | %d | %s | %s | %s | %s |\n", name, n, quantile(h, 50), quantile(h, 99), quantile(h, 99.9), quantile(h, 100))
+		if h.TotalCount() > 0 {
+			visit(name, h)
 		}
 	}
 	for k, name := range kindNames {
