@@ -22,10 +22,10 @@ type applier struct {
 	// onDenied is set only while this node applies requests that it proposed itself.
 	onDenied func(c *command.Call, why acl.Denial, object []byte)
 
-	level  int                // apply level of the current entry
-	work   int64              // work used by the current entry so far
-	budget int64              // value of work at which the current operation, or the requests, must end
-	memory store.MemoryBudget // of the current entry
+	level  int   // apply level of the current entry
+	work   int64 // work used by the current entry so far
+	budget int64 // value of work at which the current operation, or the requests, must end
+	entry  entryLimits
 	counts struct{ commands, reads, expired, expiredFields, evicted uint64 }
 	ended  []endedWait  // waiters released by the current unit; reused
 	laps   latency.Laps // measures command latency for entries that this node proposed
@@ -49,6 +49,13 @@ type applier struct {
 	}
 }
 
+// entryLimits is the state of the current entry's limits other than its work budget.
+type entryLimits struct {
+	memory     store.MemoryBudget
+	reserved   int64 // see maxEntryReserved
+	tookString bool  // a unit has taken a large string; see applier.charge
+}
+
 func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic func(c *command.Call)) *applier {
 	a := &applier{store: st, lookup: lookup, onPanic: onPanic, onCall: func(*command.Call, resp.Value, int64) {}}
 	a.cb.update = func(tx *store.Tx) {
@@ -59,9 +66,9 @@ func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic
 		if a.tracker != nil {
 			a.tracker.amendments = nil
 		}
-		tx.SetMemoryBudget(a.memory)
+		tx.SetMemoryBudget(a.entry.memory)
 		a.cb.reply = a.runUnit(tx, a.cb.unit)
-		a.work += tx.Work()
+		a.charge(tx, a.cb.unit)
 	}
 	a.cb.view = func(r *store.Reader) { a.cb.reply = a.cb.read.Read(r, a) }
 	a.cb.prefetch = func(r *store.Reader) { r.Prefetch(a.cb.keys) }
@@ -100,9 +107,25 @@ func (a *applier) Denied(c *command.Call, why acl.Denial, object []byte) {
 // own operations has a separate budget of the same size, so they cannot starve the requests.
 const maxEntryWork = 16 << 20
 
+// maxEntryReserved is an entry's budget for store.Tx.Reserved. It bounds the time that an entry
+// takes even if every command has to copy the string that it edits.
+const maxEntryReserved = 64 * maxEntryWork
+
 // begin resets the applier for a new entry, whose level must not exceed Level.
 func (a *applier) begin(h *entryHeader) {
-	a.level, a.work, a.budget, a.memory = int(h.level), 0, maxEntryWork, h.memory
+	a.level, a.work, a.budget, a.entry = int(h.level), 0, maxEntryWork, entryLimits{memory: h.memory}
+}
+
+// charge adds the work of a unit to the entry's. Editing a string copies it only if it is shared,
+// which is rare unless the entry also reads the string. In that case the replies retain every
+// version, so the copies count as ordinary work.
+func (a *applier) charge(tx *store.Tx, u *unit) {
+	a.work += tx.Work()
+	if a.entry.tookString = a.entry.tookString || tx.TookString(); a.entry.tookString || u.afterRead {
+		a.work += tx.Reserved()
+	} else {
+		a.entry.reserved += tx.Reserved()
+	}
 }
 
 // end must be called after an entry's last unit.
@@ -115,7 +138,7 @@ func (a *applier) end() {
 
 // exhausted reports whether the entry has used up its work budget. The result is the same on all
 // nodes. The master puts the remaining requests into a later entry.
-func (a *applier) exhausted() bool { return a.work > a.budget }
+func (a *applier) exhausted() bool { return a.work > a.budget || a.entry.reserved > maxEntryReserved }
 
 // Keys are prefetched for a group of prefetchUnits units at a time. Groups with fewer than
 // minPrefetchKeys keys are skipped.

@@ -45,7 +45,7 @@ func churn(rnd *rand.Rand, group, key string) (commands [][]string) {
 }
 
 // charges runs commands as one transaction and returns the work and memory charged after each.
-func charges(st *store.Store, table *command.Table, commands ...[]string) (list [][4]int64) {
+func charges(st *store.Store, table *command.Table, commands ...[]string) (list [][5]int64) {
 	st.Update(wall, 1, func(tx *store.Tx) {
 		tx.Begin(0)
 		for _, words := range commands {
@@ -57,7 +57,7 @@ func charges(st *store.Store, table *command.Table, commands ...[]string) (list 
 			if c.Spec, err = table.Lookup(c.Args); err == nil && c.Spec.Do.Route != command.RouteLocal {
 				c.WriteQueued(tx, command.NopObserver{})
 			}
-			list = append(list, [4]int64{tx.Work(), tx.Memory.Allocated(), tx.HeldBytes(), tx.Memory.Replies()})
+			list = append(list, [5]int64{tx.Work(), tx.Reserved(), tx.Memory.Allocated(), tx.HeldBytes(), tx.Memory.Replies()})
 		}
 	})
 	return list

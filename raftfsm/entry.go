@@ -43,6 +43,10 @@ const (
 	unitSessions  unitKind = 12 // a step of background work for session policies
 )
 
+// unitAfterRead is a flag in the kind of a request that follows an inline read of a string in its
+// batch. If the request edits that string, the proposing node has to copy it.
+const unitAfterRead = 0x40
+
 // Errors that stop a node before it applies an entry.
 var (
 	// ErrNewerEntry means that an entry, or a command in it, was written by a newer release.
@@ -99,10 +103,11 @@ type unitPayload struct {
 
 // unit is one decoded unit. Its byte slices point into the entry's data.
 type unit struct {
-	kind    unitKind
-	skipped bool         // the unit must not be executed; see unitSkipped
-	offset  int32        // position of the unit's first byte in the entry
-	cmd     command.Call // for unitCommand and unitWait
+	kind      unitKind
+	skipped   bool         // the unit must not be executed; see unitSkipped
+	afterRead bool         // see unitAfterRead
+	offset    int32        // position of the unit's first byte in the entry
+	cmd       command.Call // for unitCommand and unitWait
 	*unitPayload
 }
 
@@ -440,7 +445,7 @@ func (x *entryDecoder) release() {
 
 func (x *entryDecoder) unit(d *decoder) (u unit, err error) {
 	kind := unitKind(d.Byte())
-	u = unit{kind: kind &^ unitSkipped, skipped: kind&unitSkipped != 0}
+	u = unit{kind: kind &^ (unitSkipped | unitAfterRead), skipped: kind&unitSkipped != 0, afterRead: kind&unitAfterRead != 0}
 	if d.Bad {
 		return u, ErrBadEntry
 	}

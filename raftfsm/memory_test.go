@@ -116,9 +116,13 @@ func TestPipelineRepliesAreBounded(t *testing.T) {
 	r := newMemoryRig(t)
 	r.submit(r.repeated(1, "SETRANGE big 1000000 x; SETRANGE small 8000 x")...)
 	r.leaveMemory(1 << 30)
-	b := r.submit(r.repeated(100, "SETRANGE big 0 #; GET big")...)
-	if last := b.Requests[len(b.Requests)-1].Reply; string(last.Bytes()) != string(resp.ErrDeferred) {
-		t.Errorf("the last reply is %.80q", wire(last))
+	for commands, deferred := range map[string]bool{
+		"SETRANGE big 0 #; GET big": true, "SETRANGE big 0 #; GETEX big PERSIST": true, "SETRANGE big 0 #; GETBIT big 0": false,
+	} {
+		b := r.submit(r.repeated(100, commands)...)
+		if last := b.Requests[len(b.Requests)-1].Reply; (string(last.Bytes()) == string(resp.ErrDeferred)) != deferred {
+			t.Errorf("%s: the last reply is %.80q", commands, wire(last))
+		}
 	}
 	// Inline reads are spread over several entries, and none fails because of the others.
 	before := r.fsm.RepliedIndex()

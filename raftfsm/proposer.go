@@ -315,7 +315,7 @@ func (p *Proposer) encode(f *proposal, keys []store.EvictedKey) []byte {
 		f.opUnits++
 	}
 	units, size := f.opUnits, maxHeaderSize+len(ops)
-	f.eachUnit(func(r *command.Request) {
+	f.eachUnit(func(r *command.Request, _ byte) {
 		units++
 		size += unitSize(r)
 		h.addUsers(r)
@@ -325,7 +325,11 @@ func (p *Proposer) encode(f *proposal, keys []store.EvictedKey) []byte {
 	}
 	data := appendHeader(make([]byte, 0, size), h, units)
 	data = append(data, ops...)
-	f.eachUnit(func(r *command.Request) { data = appendRequest(data, r, &h) })
+	f.eachUnit(func(r *command.Request, flags byte) {
+		at := len(data)
+		data = appendRequest(data, r, &h)
+		data[at] |= flags
+	})
 	return data
 }
 
@@ -339,13 +343,16 @@ func (p *Proposer) levelOf(ops []*op) uint64 {
 	return level
 }
 
-// eachUnit calls fn, in order, for each request that is logged as a unit.
-func (f *proposal) eachUnit(fn func(r *command.Request)) {
+// eachUnit calls fn, in order, for each request that is logged as a unit, with its kind's flags.
+func (f *proposal) eachUnit(fn func(r *command.Request, flags byte)) {
 	for _, t := range f.parts {
+		var flags byte
 		for i := t.from; i < t.to; i++ {
 			r := &t.batch.Requests[i]
 			if r.Exec != nil || r.Spec.Do.Route != command.RouteRead {
-				fn(r)
+				fn(r, flags)
+			} else if r.Spec.Group == "string" {
+				flags = unitAfterRead
 			}
 		}
 	}

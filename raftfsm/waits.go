@@ -64,7 +64,7 @@ func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all
 			var last *store.Waiter
 			for more := true; more; more = last != nil {
 				taken := a.store.Update(timestamp, seed, func(tx *store.Tx) {
-					tx.SetMemoryBudget(a.memory)
+					tx.SetMemoryBudget(a.entry.memory)
 					tx.Memory.KeepReply(replies, false)
 					if last = tx.NextWaiter(p, last); last != nil {
 						a.serveWaiter(tx, last, p.Key, a.work > budget)

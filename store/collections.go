@@ -135,10 +135,8 @@ func (ed Editor) body() (body collection.Body, seed uint64) {
 	}
 	if body.Tree != nil {
 		e.keys.beforeChange(e.entry) // frozen views share the tree when they save the entry
-		if tx.journaling && !tx.willMerge(e.entry) {
-			body.Tree.Share() // it will be the Before value of a Change
-		}
 	}
+	tx.undo.edits.Recording = tx.journaling
 	copied := e != nil && e.value.size > 0 // the block is a private copy of a slot
 	return body.Edit(&tx.undo.edits, copied), tx.store.seeds.value
 }
@@ -170,12 +168,11 @@ func (tx *Tx) editExpired(e entry) Value {
 	return CollectionValue(TypeHash, h.Body())
 }
 
-// editable reports whether the value is a tree that may be, or may have been, changed in place.
-func (v Value) editable() bool { return v.tree != nil && !v.tree.Shared() }
-
 // shared makes the value immutable and returns it without spare capacity, as it must be when it
 // leaves the store.
 func (v Value) shared() Value {
 	v.tree.Share()
+	v.buffer.share()
+	v.buffer = nil
 	return v.clipped()
 }

@@ -54,54 +54,20 @@ func (j *changeList) Changed(changes []store.Change) { j.changes = append(j.chan
 
 func (j *changeList) Lost() {}
 
-// The values in a journal are not affected by edits in the same Update or in later ones.
+// The value in a journal is not affected by edits in the same Update or in later ones.
 func TestJournaledValuesSurviveEdits(t *testing.T) {
-	for name, c := range map[string]struct {
-		script func(tx *store.Tx)
-		first  []string // the first item that the list may have, in order; "" if the list is removed
-	}{
-		"edits": {func(tx *store.Tx) {
-			editList(tx, setFirst("one"))
-			editList(tx, setFirst("two"))
-		}, []string{"one", "two"}},
-		"a TTL and then an edit": {func(tx *store.Tx) {
-			tx.BeginNested(0)
-			tx.SetExpireTime(tx.Find(editedKey), 1<<50)
-			editList(tx, setFirst("one"))
-		}, []string{"000", "one"}},
-		"an edit that empties the list": {func(tx *store.Tx) {
-			editList(tx, setFirst("one"))
-			editList(tx, func(l *collection.List) {
-				l.Set(0, []byte("bad"))
-				l.Delete(0, l.Len())
-			})
-		}, []string{"one", ""}},
-	} {
-		s, want := withEditedList()
-		var j changeList
-		s.StartJournal(&j, func() {}).Release()
-		command(s, c.script)
-		s.StopJournal(&j)
-		last := c.first[len(c.first)-1]
-		if last != "" {
-			command(s, func(tx *store.Tx) { editList(tx, setFirst("bad")) })
-		}
-		var first string
-		for i, change := range j.changes {
-			if change.Kind == store.ChangedTTL {
-				continue
-			}
-			if got := itemsOf(change.Before.Value); !slices.Equal(got, want) {
-				t.Errorf("%s: change %d starts from %.3q, want %.3q", name, i, got[:1], want[:1])
-			}
-			want = itemsOf(change.After.Value)
-			if first = append(want, "")[0]; !slices.Contains(c.first, first) {
-				t.Errorf("%s: change %d leaves the first item %q", name, i, first)
-			}
-		}
-		if first != last {
-			t.Errorf("%s: the first item ends up as %q, want %q", name, first, last)
-		}
+	s, want := withEditedList()
+	var j changeList
+	s.StartJournal(&j, func() {}).Release()
+	command(s, func(tx *store.Tx) {
+		editList(tx, setFirst("one"))
+		editList(tx, func(l *collection.List) { l.Delete(100, 101) }) // no command repeats this
+		editList(tx, setFirst("two"))
+	})
+	command(s, func(tx *store.Tx) { editList(tx, setFirst("bad")) })
+	want[0] = "one"
+	if c := j.changes[0]; c.Kind != store.SetKey || !slices.Equal(itemsOf(c.Value), slices.Delete(want, 100, 101)) || len(c.Effects) == 0 {
+		t.Errorf("the first change has kind %d, items %.3q and effects %q", c.Kind, itemsOf(c.Value), c.Effects)
 	}
 }
 

@@ -140,7 +140,7 @@ func TestResultsDoNotAliasSlabs(t *testing.T) {
 			t.Errorf("key %d became %q", i, got)
 		}
 	}
-	for i, got := range []store.Value{found.Value, frozen.Value, j.changes[0].After.Value} {
+	for i, got := range []store.Value{found.Value, frozen.Value, j.changes[0].Value} {
 		if !bytes.Equal(got.Bytes(), want) {
 			t.Errorf("value %d became %q", i, got.Bytes())
 		}
@@ -168,9 +168,9 @@ func TestJournalDistinguishesKeysInTheSameSlot(t *testing.T) {
 	})
 	var got []string
 	for _, c := range j.changes {
-		got = append(got, c.Key+"="+string(c.After.Value.Bytes()))
+		got = append(got, c.Key+"="+string(c.Value.Bytes()))
 	}
-	if fmt.Sprint(got) != "[a=1 a= b=2]" {
+	if fmt.Sprint(got) != "[a= b=2]" {
 		t.Errorf("the journal has %v", got)
 	}
 }
@@ -189,7 +189,7 @@ func TestJournalKeepsTTLChangesInOrder(t *testing.T) {
 		tx.Begin(0)
 		tx.SetExpireTime(tx.Find(key), 300_000)
 	})
-	if last := j.changes[len(j.changes)-1]; last.After.ExpireTime != 300_000 {
+	if last := j.changes[len(j.changes)-1]; last.ExpireTime != 300_000 {
 		t.Errorf("the last change is %+v", last)
 	}
 }

@@ -65,13 +65,13 @@ func (e *Entry) Key() string {
 // Value returns the value, which is immutable. If Value.Copied is true, the copy is charged as
 // work, so a command that reads many values must check Meter.Left as it goes.
 func (e *Entry) Value() Value {
-	if tx := e.reader.tx; tx != nil && e.value.onHeap() {
+	if tx := e.reader.tx; tx != nil && e.value.onHeap() && e.Type() == TypeString {
 		tx.shareString(e.entry)
 	}
 	return e.unshared().shared()
 }
 
-// unshared is like Value, but a multi-block collection may still be changed in place.
+// unshared is like Value, but a large value may still be changed in place.
 func (e *Entry) unshared() Value {
 	if e.pruned != nil {
 		return *e.pruned

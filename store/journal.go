@@ -1,6 +1,10 @@
 package store
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/effects"
+)
 
 // Journal receives the changes made to a store, so that they can be replayed elsewhere.
 type Journal interface {
@@ -17,12 +21,17 @@ type ChangeKind uint8
 
 // Kinds of changes.
 const (
-	// ChangedKey means that Key in database DB changed from Before to After. If the key was
-	// removed, Before is set only if the value was too large to be copied; see Value.Copied.
-	ChangedKey ChangeKind = iota
-	ChangedTTL            // only the ExpireTime of Key in database DB changed; the Values are not set
-	FlushedDB             // database DB was flushed
-	SwappedDBs            // databases DB and Other were swapped
+	// SetKey means that Key in database DB was set to Value and then edited as for EditedKey.
+	SetKey ChangeKind = iota
+	// EditedKey means that Effects were applied to Key in database DB, which may have created it, and
+	// that its expire time became ExpireTime.
+	EditedKey
+	RemovedKey // Key was removed from database DB
+	// MovedKey means that Key in database DB was moved to the key named by Text in database Other.
+	// Either the names or the databases are the same.
+	MovedKey
+	FlushedDB  // database DB was flushed
+	SwappedDBs // databases DB and Other were swapped
 	// ChangedLibraries means that the function libraries changed from Libraries[0] to Libraries[1].
 	ChangedLibraries
 	Published // Text was published to the channel named by Key; Class is the message class
@@ -31,18 +40,17 @@ const (
 // Change is one modification of the data, or a pub/sub message that is delivered in order with the
 // modifications.
 type Change struct {
-	Kind          ChangeKind
-	Class         Class
-	DB, Other     int
-	Key, Text     string
-	Before, After Content
-	Libraries     [2]*Scripts
-}
-
-// Content is the value and expire time of a key. The zero Content means that the key is absent.
-type Content struct {
-	Value      Value
-	ExpireTime int64 // in ms of cluster time; 0 for none
+	Kind      ChangeKind
+	Class     Class
+	Existed   bool // the key existed before the change
+	DB, Other int
+	Key, Text string
+	Value     Value
+	Effects   effects.List
+	// OldExpireTime and ExpireTime are the key's expire times before and after the change, in ms of
+	// cluster time, or 0 for none.
+	OldExpireTime, ExpireTime int64
+	Libraries                 [2]*Scripts
 }
 
 // StartJournal returns a frozen view and sends every later change to j until StopJournal is called.
@@ -69,9 +77,6 @@ func (tx *Tx) flushJournals() {
 	if len(tx.changes) == 0 {
 		return
 	}
-	for i := range tx.changes {
-		tx.changes[i].After.Value.tree.Share()
-	}
 	for i, j := range tx.store.journals {
 		if i > 0 {
 			tx.changes = slices.Clone(tx.changes)
@@ -84,86 +89,92 @@ func (tx *Tx) flushJournals() {
 // merges coalesces the changes that scripts make to an entry into one Change. Otherwise the journal
 // would retain every intermediate value.
 type merges struct {
-	last        map[entry]int // index in Tx.changes of each entry's last change
-	overwritten []overwritten // values that UndoTo must restore
+	last        map[entry]lastChange
+	overwritten []overwritten // changes that UndoTo must restore
 }
 
-// overwritten records the value that the After field of a merged change had at a savepoint.
+// lastChange locates an entry's last change.
+type lastChange struct {
+	at    int    // index in Tx.changes
+	clock uint64 // undo.clock when the change was last modified
+}
+
+// overwritten records the contents that a merged change had at a savepoint.
 type overwritten struct {
-	at    int
-	after Content
+	at     int
+	change Change
 }
 
-// journalChange records that an entry is about to get the given state. before is nil for a new
-// entry and after is nil for a removed one.
-func (tx *Tx) journalChange(e entry, before, after *state) {
-	c := Change{Kind: ChangedKey}
-	if before != nil && after != nil && before.value == after.value {
-		c.Kind = ChangedTTL
-	}
-	if after != nil {
-		c.After = e.keys.content(after, c.Kind == ChangedKey)
-	}
-	// A removal is merged only if an edit may have overwritten the earlier change's After value.
-	if (after != nil || e.keys.borrow(before.value).editable()) && tx.merge(e, &c) {
+// update describes how an entry's value has changed. The zero update stands for a new value.
+type update struct {
+	edited  bool         // applying effects to the old value yields the new one
+	effects effects.List // complete only if the Tx is journaling
+	ttlOnly bool         // the value is unchanged; implies edited
+}
+
+// minMergedEffects is the size in bytes up to which merged effects are always kept. Beyond it, they
+// are replaced by the value once they are twice as large, which bounds the memory of a script.
+const minMergedEffects = 1 << 10
+
+// journalWrite records that a linked entry has got its current state. old is nil for a new entry.
+func (tx *Tx) journalWrite(e entry, old *state, u update) {
+	c, merged := tx.changeOf(e, old)
+	c.ExpireTime = e.expireTime
+	if u.edited && !merged {
+		c.Effects = u.effects
 		return
 	}
-	if before != nil && (after != nil || before.value.onHeap()) {
-		c.Before = e.keys.content(before, c.Kind == ChangedKey)
-		c.Before.Value.tree.Share()
+	if v := e.keys.borrow(e.value); u.edited && (u.ttlOnly || int64(len(c.Effects)) <= minMergedEffects+2*v.memory()) {
+		c.Effects = append(c.Effects, u.effects...)
+		return
 	}
-	if c.DB, c.Key = tx.db, e.keyString(); tx.store.dbs[c.DB].keys != e.keys {
-		c.DB = slices.IndexFunc(tx.store.dbs, func(d database) bool { return d.keys == e.keys })
-	}
-	if m := &tx.merges; tx.held.active {
-		if m.last == nil {
-			m.last = map[entry]int{}
-		}
-		m.last[e] = len(tx.changes)
-	}
-	tx.changes = append(tx.changes, c)
+	tx.detachString(e)
+	c.Kind, c.Value, c.Effects = SetKey, e.keys.export(e.value), nil
 }
 
-// willMerge reports whether the next change to the entry's value will be merged into an earlier
-// one.
-func (tx *Tx) willMerge(e entry) bool {
-	at, ok := tx.merges.last[e]
-	return ok && tx.changes[at].Kind == ChangedKey
+// journalRemoval records that an entry is about to be removed.
+func (tx *Tx) journalRemoval(e entry) {
+	c, _ := tx.changeOf(e, &e.state)
+	*c = Change{Kind: RemovedKey, DB: c.DB, Key: c.Key}
 }
 
-// merge folds c into the entry's last change if possible, and reports whether it did.
-func (tx *Tx) merge(e entry, c *Change) bool {
+// changeOf returns the entry's last change if the next one can be merged into it. Otherwise it adds
+// an empty change of kind EditedKey.
+func (tx *Tx) changeOf(e entry, old *state) (c *Change, merged bool) {
 	m := &tx.merges
-	at, ok := m.last[e]
-	if !ok {
-		return false
+	last, merged := m.last[e]
+	if !merged {
+		last.at = len(tx.changes)
+		tx.changes = append(tx.changes, Change{Kind: EditedKey, DB: tx.dbOf(e), Key: e.keyString()})
 	}
-	if c.Kind == ChangedKey && !tx.willMerge(e) {
-		delete(m.last, e) // later changes must not overtake c
-		return false
+	c = &tx.changes[last.at]
+	switch {
+	case merged && last.clock != tx.undo.clock:
+		m.overwritten = append(m.overwritten, overwritten{last.at, *c})
+	case !merged && old != nil:
+		c.Existed, c.OldExpireTime = true, old.expireTime
 	}
-	after := &tx.changes[at].After
-	if !tx.undo.changed(e) {
-		m.overwritten = append(m.overwritten, overwritten{at, *after})
+	if merged || tx.held.active {
+		if m.last == nil {
+			m.last = map[entry]lastChange{}
+		}
+		m.last[e] = lastChange{last.at, tx.undo.clock}
 	}
-	if after.ExpireTime = c.After.ExpireTime; c.Kind == ChangedKey {
-		after.Value = c.After.Value
+	return c, merged
+}
+
+// dbOf returns the index of the database that contains e.
+func (tx *Tx) dbOf(e entry) int {
+	if tx.store.dbs[tx.db].keys == e.keys {
+		return tx.db
 	}
-	return true
+	return slices.IndexFunc(tx.store.dbs, func(d database) bool { return d.keys == e.keys })
 }
 
 // unmerge undoes all merges except the first n.
 func (tx *Tx) unmerge(n int) {
 	for _, o := range slices.Backward(tx.merges.overwritten[n:]) {
-		tx.changes[o.at].After = o.after
+		tx.changes[o.at] = o.change
 	}
 	tx.merges = merges{overwritten: tx.merges.overwritten[:n]}
-}
-
-func (s *storage) content(st *state, withValue bool) Content {
-	c := Content{ExpireTime: st.expireTime}
-	if withValue {
-		c.Value = s.copyOut(nil, st.value)
-	}
-	return c
 }

@@ -43,8 +43,8 @@ type heldMemory struct {
 type heldValue struct {
 	owned  int64 // bytes counted in heldMemory.bytes
 	shared int64 // bytes shared with the collection that Undo would restore
-	// private is set if a StringEditor made the value and nothing else refers to it.
-	private bool
+	// copyPaid is set if the request has paid for a copy of the string and not shared it since.
+	copyPaid bool
 }
 
 // HeldBytes returns the memory held by the changes that scripts have made in this Update.

@@ -216,6 +216,7 @@ func (s *Store) Replace(built *Store) {
 	defer s.mu.Unlock()
 	s.retireAll()
 	s.content = built.content
+	s.tx.undo.clock = max(s.tx.undo.clock, built.tx.undo.clock) // see stringBuffer
 	s.published.unloaded.Store(false)
 	built.content = content{}
 	s.published.countWaiters(&s.waiters)

@@ -2,59 +2,90 @@ package store_test
 
 import (
 	"bytes"
+	"math/rand/v2"
+	"slices"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
 )
 
-// A string is changed in place only if no reader, journal or undo record needs its current value.
-func TestStringEditsLeaveEarlierValuesIntact(t *testing.T) {
-	key := []byte("k")
-	setFirst := func(tx *store.Tx, c byte) {
-		tx.BeginNested(0)
-		s := tx.EditString(tx.Find(key), 1)
-		s.Change(0, 1, func(b []byte) { b[0] = c })
-		s.Store(key)
+// stringModel edits one string in a store and in a plain slice.
+type stringModel struct {
+	t    *testing.T
+	rnd  *rand.Rand
+	key  []byte
+	want []byte
+	read [][2][]byte // values that have left the store, with copies of them
+}
+
+// step runs one random command, or several that it may then roll back.
+func (m *stringModel) step(tx *store.Tx, depth int) {
+	tx.BeginNested(0)
+	e := tx.Find(m.key)
+	part := bytes.Repeat([]byte{byte(m.rnd.Uint32())}, 1+m.rnd.IntN([]int{4, 40, len(m.want) / 2}[m.rnd.IntN(3)]))
+	switch m.rnd.IntN(12) {
+	case 0:
+		m.read = append(m.read, [2][]byte{e.Value().Bytes(), slices.Clone(m.want)})
+	case 1:
+		m.key = []byte{m.key[0] ^ 1}
+		tx.Move(e, 0, m.key)
+	case 2:
+		tx.SetExpireTime(e, 1<<50)
+	case 3, 4:
+		part = part[:min(len(part), 40)]
+		tx.Append(e, part)
+		m.want = append(m.want, part...)
+	case 5, 6:
+		p, key, want := tx.Savepoint(), m.key, slices.Clone(m.want)
+		for range m.rnd.IntN(depth*4 + 1) {
+			m.step(tx, depth-1)
+		}
+		if m.rnd.IntN(2) == 0 {
+			tx.UndoTo(p)
+			m.key, m.want = key, want
+		}
+	default:
+		at := len(m.want) - len(part) + 20 - m.rnd.IntN([]int{20, len(m.want) - len(part)}[m.rnd.IntN(2)])
+		s := tx.EditString(e, at+len(part))
+		s.Write(at, part)
+		s.Store(m.key)
+		m.want = append(m.want, make([]byte, max(at+len(part)-len(m.want), 0))...)
+		copy(m.want[at:], part)
 	}
-	// Each function runs between the edits that write 1 and 2.
-	for name, c := range map[string]struct {
-		between func(tx *store.Tx)
-		journal string // the first byte before and after each change
-	}{
-		"nothing": {func(*store.Tx) {}, "02"},
-		"a TTL":   {func(tx *store.Tx) { tx.SetExpireTime(tx.Find(key), 1<<50) }, "02"},
-		"a flush": {func(tx *store.Tx) { tx.Flush(1) }, "0112"},
-		"a read": {func(tx *store.Tx) {
-			read := tx.Find(key).Value().Bytes()
-			if setFirst(tx, 'x'); read[0] != '1' {
-				t.Error("an edit changed a value that had been read")
+	if !bytes.Equal(tx.Borrow(tx.Find(m.key)).Bytes(), m.want) {
+		m.t.Fatalf("the string of %d bytes differs from the model", len(m.want))
+	}
+}
+
+// P6: edits in place are invisible to readers and frozen views, can be rolled back, and keep the
+// digest correct, wherever the string is stored and even if the undo log fills up.
+func TestStringEditsLeaveEarlierValuesIntact(t *testing.T) {
+	for size, rounds := range map[int]int{100: 300, store.MaxCopied - 500: 100, 2 * store.MaxCopied: 100, 3 << 20: 5} {
+		s, m := store.New(1), stringModel{t: t, rnd: testkit.Rand(t), key: []byte("k"), want: make([]byte, size)}
+		command(s, func(tx *store.Tx) { tx.SetString(m.key, m.want, 0) })
+		requests := func() {
+			for range m.rnd.IntN(4) {
+				command(s, func(tx *store.Tx) { m.step(tx, 2) })
 			}
-		}, "02"},
-		"a rollback": {func(tx *store.Tx) {
-			p := tx.Savepoint()
-			setFirst(tx, 'x')
-			if tx.UndoTo(p); tx.Borrow(tx.Find(key)).Bytes()[0] != '1' {
-				t.Error("UndoTo did not revert an edit")
+		}
+		for range rounds {
+			requests()
+			view := s.Freeze()
+			requests()
+			if sum, err := view.Recompute(func() error { return nil }); err != nil || sum != view.Digest() {
+				t.Fatalf("%d bytes: the frozen view does not match its digest: %v", size, err)
 			}
-		}, "0112"},
-	} {
-		s := store.New(2)
-		command(s, func(tx *store.Tx) { tx.SetString(key, bytes.Repeat([]byte("0"), 2*store.MaxCopied), 0) })
-		var j changeList
-		s.StartJournal(&j, func() {}).Release()
-		command(s, func(tx *store.Tx) {
-			setFirst(tx, '1')
-			c.between(tx)
-			setFirst(tx, '2')
-		})
-		s.StopJournal(&j)
-		command(s, func(tx *store.Tx) { setFirst(tx, 'x') })
-		var got []byte
-		for _, change := range j.changes {
-			got = append(got, change.Before.Value.Bytes()[0], change.After.Value.Bytes()[0])
+			view.Release()
+			s.View(0, 0, func(r *store.Reader) {
+				m.read = append(m.read, [2][]byte{r.Find(m.key).Value().Bytes(), slices.Clone(m.want)})
+			})
+			requests()
+			if slices.ContainsFunc(m.read, func(r [2][]byte) bool { return !bytes.Equal(r[0], r[1]) }) {
+				t.Fatalf("%d bytes: an edit changed a value that had been read", size)
+			}
+			m.read = m.read[max(len(m.read)-3, 0):]
 		}
-		if string(got) != c.journal {
-			t.Errorf("with %s in between, the journal has %s, want %s", name, got, c.journal)
-		}
+		s.Close()
 	}
 }

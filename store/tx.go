@@ -17,8 +17,9 @@ type Tx struct {
 	rng        uint64 // generator state for Random64
 	events     []Event
 	undo       undo
-	scratch    []byte // holds the value that Append or Editor.Hash is changing
+	scratch    []byte // holds the small value that a StringEditor or Editor.Hash is changing
 	held       heldMemory
+	copies     stringCopies
 	journaling bool
 	changes    []Change
 	merges     merges
@@ -30,7 +31,7 @@ func (tx *Tx) open(now int64, seed uint64) {
 	tx.SetMemoryBudget(MemoryBudget{})
 	clear(tx.events) // release the key strings
 	tx.events = tx.events[:0]
-	tx.journaling = len(tx.store.journals) > 0
+	tx.journaling, tx.copies = len(tx.store.journals) > 0, stringCopies{}
 	tx.start(0)
 }
 
@@ -39,7 +40,7 @@ const maxRetainedEvents = 1024
 
 // close releases the memory used during the Update. The events stay valid for the caller.
 func (tx *Tx) close() {
-	tx.commit() // commit first, or sharing the journaled trees would copy their patched blocks
+	tx.commit()
 	tx.flushJournals()
 	tx.dropHandles()
 	tx.held, tx.merges = heldMemory{}, merges{}
@@ -85,8 +86,9 @@ func (tx *Tx) version() uint64 {
 // KeepTTL. Set copies key and takes ownership of v. If expireTime has already passed, Set removes
 // the key without recording an event and returns nil.
 func (tx *Tx) Set(key []byte, v Value, expireTime int64) *Entry {
-	e := tx.set(key, v, expireTime)
+	e := tx.set(key, v, v.sum(tx.store.seeds.value), expireTime, update{})
 	if e.header != nil {
+		tx.work += v.storeWork()
 		tx.holdNew(e, v)
 	}
 	return tx.handle(e)
@@ -100,19 +102,31 @@ func (tx *Tx) SetString(key, b []byte, expireTime int64) *Entry {
 	return tx.Set(key, StringValue(b), expireTime)
 }
 
-// Move moves the entry's value and TTL to the given key in database db, overwriting any existing
-// key. Unlike Delete followed by Set, it does not count a large value as new memory.
+// Move moves the entry's value and TTL to another key in the selected database, overwriting any
+// existing key, or to the same key in a database that lacks it. Unlike Delete followed by Set, it
+// neither reads a large value nor counts it as new memory.
 func (tx *Tx) Move(e *Entry, db int, key []byte) {
-	selected, v := tx.db, e.Value()
+	selected, journaling := tx.db, tx.journaling
+	defer func() { tx.db, tx.journaling = selected, journaling }()
+	if journaling {
+		tx.changes = append(tx.changes, Change{Kind: MovedKey, DB: selected, Key: e.keyString(), Other: db, Text: string(key)})
+	}
+	v := e.borrow()
+	if v.typ != TypeString || !e.value.onHeap() {
+		v = e.Value()
+		tx.work += v.storeWork()
+	}
+	tx.journaling = false
 	tx.remove(e.entry)
 	tx.hold(int(e.value.size))
 	tx.db = db
-	moved := tx.set(key, v, e.expireTime)
+	moved := tx.set(key, v, e.sum, e.expireTime, update{})
 	delete(tx.held.values, moved)
-	tx.db = selected
+	delete(tx.merges.last, moved)
 }
 
-func (tx *Tx) set(key []byte, v Value, expireTime int64) entry {
+// set stores v, whose checksum is sum.
+func (tx *Tx) set(key []byte, v Value, sum uint64, expireTime int64, u update) entry {
 	hash, keys := tx.store.seeds.hash(key), tx.keys()
 	e := keys.find(hash, key)
 	if e.header != nil && tx.expired(e) {
@@ -133,36 +147,15 @@ func (tx *Tx) set(key []byte, v Value, expireTime int64) entry {
 		}
 		return entry{}
 	}
-	tx.work += v.storeWork()
-	st := state{value: keys.put(v), sum: v.sum(tx.store.seeds.value), expireTime: expireTime, version: tx.version()}
+	st := state{value: keys.put(v), sum: sum, expireTime: expireTime, version: tx.version()}
 	if exists {
-		tx.assign(e, st)
+		tx.assign(e, st, u)
 	} else {
 		e = keys.newEntry(hash, key, st)
-		tx.insert(e)
+		tx.insert(e, u)
 	}
 	tx.store.touch(e.header, tx.now)
 	return e
-}
-
-// Append appends a copy of suffix to e, which must hold a string. It takes amortized O(len(suffix))
-// time, plus the time to copy a string of up to MaxCopied bytes.
-func (tx *Tx) Append(e *Entry, suffix []byte) {
-	tx.work += int64(len(suffix))/2 + int64(e.value.size)
-	old := e.borrow()
-	var longer []byte
-	if int(old.size)+len(suffix) <= MaxCopied {
-		tx.scratch = append(append(tx.scratch[:0], old.Bytes()...), suffix...)
-		longer = tx.scratch
-	} else {
-		longer = append(old.withCapacity(), suffix...)
-	}
-	v := StringValue(longer)
-	v.capacity = uint32(cap(longer))
-	st := e.state
-	st.value, st.sum, st.version = e.keys.put(v), v.extendedSum(e.sum, int(old.size), tx.store.seeds.value), tx.version()
-	tx.holdNew(e.entry, v)
-	tx.assign(e.entry, st)
 }
 
 // Replace sets the entry's value and preserves its TTL. If the value is an empty collection, the
@@ -175,6 +168,10 @@ func (tx *Tx) Replace(e *Entry, v Value) { tx.replace(e.entry, v, tx.version()) 
 func (tx *Tx) ReplaceMetadata(e *Entry, v Value) { tx.replace(e.entry, v, e.version) }
 
 func (tx *Tx) replace(e entry, v Value, version uint64) {
+	var u update
+	if tx.journaling {
+		u.effects, u.edited = tx.undo.edits.TakeEffects(v.Body())
+	}
 	if v.typ != TypeString && v.elements == 0 {
 		tx.remove(e)
 		return
@@ -183,7 +180,7 @@ func (tx *Tx) replace(e entry, v Value, version uint64) {
 	tx.work += tx.replaceWork(e, v)
 	st := e.state
 	st.value, st.sum, st.version = e.keys.put(v), v.sum(tx.store.seeds.value), version
-	tx.assign(e, st)
+	tx.assign(e, st, u)
 }
 
 // SetExpireTime sets the entry's expire time; 0 removes the TTL. It does not copy the value. If
@@ -193,7 +190,7 @@ func (tx *Tx) SetExpireTime(e *Entry, expireTime int64) {
 	st := e.state
 	st.expireTime = expireTime
 	st.version = tx.version()
-	tx.assign(e.entry, st)
+	tx.assign(e.entry, st, update{edited: true, ttlOnly: true})
 }
 
 // Delete removes key from the selected database and reports whether it existed.
@@ -379,9 +376,9 @@ func (tx *Tx) expire(db int, e entry) entry {
 	return entry{}
 }
 
-func (tx *Tx) insert(e entry) {
+func (tx *Tx) insert(e entry, u update) {
 	if tx.journaling {
-		tx.journalChange(e, nil, &e.state)
+		tx.journalWrite(e, nil, u)
 	}
 	tx.hold(entryOverhead + len(e.key()))
 	tx.undo.add(change{kind: inserted, entry: e})
@@ -392,18 +389,17 @@ func (tx *Tx) insert(e entry) {
 	}
 }
 
-func (tx *Tx) assign(e entry, st state) {
-	if tx.journaling {
-		tx.journalChange(e, &e.state, &st)
-	}
+func (tx *Tx) assign(e entry, st state, u update) {
 	tx.store.dropPruned(e)
-	old := e.value
-	tx.work += max(int64(old.size)-int64(st.value.size), 0) / 2 // a journal gets a copy of the old value
+	old := e.state
 	free := tx.undo.assigning(e, st.value)
 	e.keys.assign(e, st)
-	tx.sessions.written(e, 0, st.value == old)
+	if tx.journaling {
+		tx.journalWrite(e, &old, u)
+	}
+	tx.sessions.written(e, 0, u.ttlOnly)
 	if free {
-		e.keys.free(old)
+		e.keys.free(old.value)
 	}
 }
 
@@ -411,7 +407,7 @@ func (tx *Tx) assign(e entry, st state) {
 // until the command completes.
 func (tx *Tx) remove(e entry) {
 	if tx.journaling {
-		tx.journalChange(e, &e.state, nil)
+		tx.journalRemoval(e)
 	}
 	tx.store.dropPruned(e)
 	delete(tx.merges.last, e) // another key may get the same slot

@@ -13,6 +13,7 @@ type undo struct {
 	edits   collection.Log
 	records session.Log
 	start   Savepoint
+	clock   uint64 // number of savepoints so far
 	// These fields hold the value of len(changes) when the databases, the system state and the
 	// session tables were last saved. Each needs to be saved only once between two savepoints.
 	databases, system, sessions int
@@ -43,7 +44,7 @@ type changeKind uint8
 
 const (
 	inserted changeKind = iota
-	touched             // the entry was assigned, but still has the value in change.state
+	touched             // the entry was assigned, but still uses the memory of the value in change.state
 	assigned
 	removed
 	flushed
@@ -66,6 +67,9 @@ func (u *undo) changed(e entry) bool {
 	return i >= u.last && i < len(u.changes) && u.changes[i].entry == e
 }
 
+// hasNewValue reports whether the value of e was stored after the last savepoint.
+func (u *undo) hasNewValue(e entry) bool { return u.changed(e) && u.changes[e.undo].kind != touched }
+
 // assigning must be called before a linked entry's state is replaced by one with the given value.
 // It reports whether the current value is no longer needed afterward.
 func (u *undo) assigning(e entry, next storedValue) (free bool) {
@@ -73,7 +77,7 @@ func (u *undo) assigning(e entry, next storedValue) (free bool) {
 	if !u.changed(e) {
 		u.add(change{kind: touched, entry: e, state: e.state})
 	}
-	if next == e.value {
+	if next == e.value || next.size > 0 && e.value.size > 0 && next.ref == e.value.ref { // edited in its slot
 		return false
 	}
 	if c := &u.changes[e.undo]; c.kind == touched {
@@ -147,7 +151,7 @@ func (u *undo) truncate(n int) {
 type Savepoint struct {
 	changes, events, recorded, merged int
 	held                              int64
-	ops, op, rng                      uint64
+	ops, op, rng, clock               uint64
 	edits                             collection.Savepoint
 	records                           session.Savepoint
 }
@@ -156,10 +160,11 @@ type Savepoint struct {
 // completes or UndoTo rolls back to an earlier one.
 func (tx *Tx) Savepoint() Savepoint {
 	tx.sessions.settle()
+	tx.undo.clock++
 	tx.undo.last, tx.held.values = len(tx.undo.changes), nil // UndoTo needs the current values
 	return Savepoint{
 		changes: tx.undo.last, events: len(tx.events), recorded: len(tx.changes), merged: len(tx.merges.overwritten),
-		held: tx.held.bytes, ops: tx.store.sys.Ops, op: tx.op, rng: tx.rng,
+		held: tx.held.bytes, ops: tx.store.sys.Ops, op: tx.op, rng: tx.rng, clock: tx.undo.clock,
 		edits: tx.undo.edits.Savepoint(), records: tx.undo.records.Savepoint(),
 	}
 }
@@ -215,17 +220,23 @@ func (tx *Tx) revert(c *change) {
 	case touched:
 		keys.assign(e, c.state)
 	case assigned:
-		if c.state.value.onHeap() {
-			// A reader may still hold appended bytes, so a later Append must not overwrite them.
-			v := keys.large.at(c.state.value.ref)
-			*v = v.clipped()
-		}
+		keys.clip(c.state.value)
 		discarded := e.value
 		keys.assign(e, c.state)
 		keys.free(discarded)
 	case removed:
+		keys.clip(e.value) // see Tx.Move
 		keys.setRemoval(shardOf(e.hash), c.removal)
 		keys.link(e)
 	}
 	keys.maxVersion = c.maxVersion
+}
+
+// clip removes the spare capacity of a restored value. A reader may still hold bytes that were
+// appended there, so they must not be overwritten.
+func (s *storage) clip(stored storedValue) {
+	if stored.onHeap() {
+		v := s.large.at(stored.ref)
+		*v = v.clipped()
+	}
 }

@@ -36,6 +36,7 @@ type Value struct {
 	data           *byte
 	size, capacity uint32
 	tree           *collection.Tree // set only for a multi-block collection
+	buffer         *stringBuffer    // set only for a large string that a StringEditor has allocated
 	elements       uint32           // number of elements in a collection
 	typ            Type
 	hasTTLs        bool // the hash has fields with TTLs
@@ -67,12 +68,6 @@ func (v Value) withCapacity() []byte { return unsafe.Slice(v.data, v.capacity)[:
 // Body returns the contents of a collection value.
 func (v Value) Body() collection.Body {
 	return collection.Body{Block: v.Bytes(), Tree: v.tree, Len: int(v.elements), HasTTLs: v.hasTTLs}
-}
-
-// Identical reports whether two values share the same memory. Identical values are equal, but equal
-// values need not be identical.
-func (v Value) Identical(o Value) bool {
-	return v.typ == o.typ && v.data == o.data && v.size == o.size && v.tree == o.tree
 }
 
 // Len returns the number of elements in a collection. For a stream, these are its internal records.

@@ -68,8 +68,8 @@ var light = []string{
 // replicated state and the log entry being applied.
 var core = []string{
 	"internal/command", "internal/ha/mastership", "internal/redis/acl", "internal/redis/collection",
-	"internal/redis/lua", "internal/redis/resp", "internal/redis/script", "internal/sys/detmath",
-	"store", "ttl",
+	"internal/redis/effects", "internal/redis/lua", "internal/redis/resp", "internal/redis/script",
+	"internal/sys/detmath", "store", "ttl",
 }
 
 // forbiddenInCore lists imports that would make results differ between nodes.

@@ -233,6 +233,12 @@ func streamArguments(spec *command.Spec) map[string][]string {
 // the shorter name and shares the longer one.
 var longKeys = map[int]int{2: 1024, 3: 128 << 10}
 
+// identical reports whether two values share the same memory.
+func identical(a, b store.Value) bool {
+	x, y := a.Body(), b.Body()
+	return a.Type() == b.Type() && x.Tree == y.Tree && len(x.Block) == len(y.Block) && (len(x.Block) == 0 || &x.Block[0] == &y.Block[0])
+}
+
 // reset restores the fixtures. It also triggers each database's one-time table allocation, so that
 // this cost is not attributed to a command.
 func (a *audit) reset() {
@@ -242,7 +248,7 @@ func (a *audit) reset() {
 			tx.Begin(db)
 			tx.Set([]byte("first"), store.StringValue(nil), 0)
 			tx.Scan(0, 1<<20, func(e *store.Entry) {
-				if v, ok := missing[e.Key()]; db == 0 && ok && v.Identical(e.Value()) && e.ExpireTime() == 0 {
+				if v, ok := missing[e.Key()]; db == 0 && ok && identical(v, e.Value()) && e.ExpireTime() == 0 {
 					delete(missing, e.Key())
 				} else {
 					tx.Delete([]byte(e.Key()))
@@ -293,8 +299,8 @@ func (m *memory) measureIn(db int, args []string, times int) (cost testkit.Cost,
 				c.WriteQueued(tx, m)
 			}
 		})
-		work = tx.Work()
-		cost.TimeOnly = max(work-tx.Memory.Allocated(), 0)
+		work = tx.Work() + tx.Reserved()
+		cost.TimeOnly = max(tx.Work()-tx.Memory.Allocated(), 0)
 		tx.Undo()
 	})
 	return cost, work, reply

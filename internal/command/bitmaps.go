@@ -21,7 +21,7 @@ func bitSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "setbit", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "2.2.0",
-			Complexity: "O(N) in the length of the string",
+			Complexity: "O(1), amortized over any padding",
 			Summary:    "Sets one bit of a string to 0 or 1, padding the string with zero bytes if needed.", Syntax: "key offset value",
 			Do: paddingWrites(parseSetBit, setBit, func(op bitOp) int64 { return op.offset / 8 }),
 		},

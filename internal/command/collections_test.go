@@ -41,12 +41,20 @@ var (
 		"SMOVE set set2 $m", "SUNIONSTORE set2 set", "ZREMRANGEBYRANK zset2 0 -1", "ZADD zset2 $n $m", "SWAPDB 1 2",
 		"LREM list 1 $m", "LREM list 0 none", "LINSERT list BEFORE $m $m", "SORT list BY nosort GET hash->$m LIMIT 0 1",
 		"SADD pair a$l b$l c$l", "SADD pair d", "SREM pair d a$l b$l c$l",
+		"GET long", "GET short", "COPY long long2 REPLACE", "RENAME long2 long", "SETBIT long2 $n 1", "BITOP NOT long long",
+	}
+	// stringCommands edit or read a part of the string at $k.
+	stringCommands = []string{
+		"SETBIT $k $n 1", "SETBIT $k $n 0", "SETRANGE $k $n $m", "APPEND $k $m", "BITFIELD $k INCRBY u16 $n 1 SET u8 #$n 7",
+		"GETBIT $k $n", "GETRANGE $k 5 50", "STRLEN $k", "BITFIELD_RO $k GET u8 $n", "BITCOUNT $k 5 50", "BITPOS $k 1 5 50",
+		"OBJECT ENCODING $k", "MEMORY USAGE $k", "EXPIRE $k 1000",
 	}
 )
 
 func expand(rnd *rand.Rand, template string, n int) []string {
 	args := strings.Fields(template)
 	for i, arg := range args {
+		arg = strings.ReplaceAll(arg, "$k", []string{"short", "long"}[rnd.IntN(2)])
 		arg = strings.ReplaceAll(arg, "$m", string(elementName(rnd.IntN(n))))
 		arg = strings.ReplaceAll(arg, "$l", strings.Repeat("l", 1500))
 		args[i] = strings.ReplaceAll(arg, "$n", strconv.Itoa(rnd.IntN(n)))
@@ -79,7 +87,7 @@ func (m *memory) transact(tb testing.TB, commands ...[]string) (replies []resp.V
 			}
 			replies = append(replies, c.Write(tx, m))
 		}
-		work = tx.Work() + tx.HeldBytes()
+		work = tx.Work() + tx.Reserved() + tx.HeldBytes()
 	})
 	return replies, work
 }
@@ -93,39 +101,28 @@ func withCollections(tb testing.TB, n int) *memory {
 		m.transact(tb, []string{"HSET", "hash", name, number}, []string{"RPUSH", "list", name},
 			[]string{"SADD", "set", name}, []string{"ZADD", "zset", number, name})
 	}
+	m.transact(tb, []string{"SETRANGE", "short", "2000", "x"}, []string{"SETRANGE", "long", strconv.Itoa(2 * store.MaxCopied), "x"})
 	return m
 }
 
-// contentsJournal collects the changes to a store.
-type contentsJournal struct{ changes []store.Change }
+// contentsJournal collects the values that are set in a store, with their contents at that time.
+type contentsJournal struct {
+	values   []store.Value
+	contents []string
+}
 
-func (j *contentsJournal) Changed(changes []store.Change) { j.changes = append(j.changes, changes...) }
+func (j *contentsJournal) Changed(changes []store.Change) {
+	for i := range changes {
+		if v := changes[i].Value; changes[i].Kind == store.SetKey {
+			j.values, j.contents = append(j.values, v), append(j.contents, dumped(v))
+		}
+	}
+}
 
 func (j *contentsJournal) Lost() {}
 
 func dumped(v store.Value) string {
-	if v.Type() == store.TypeNone {
-		return ""
-	}
 	return string(command.DumpPayload(v, 0))
-}
-
-// replay applies the changes to the contents of a frozen view and returns the result. It checks
-// that each change starts from the contents that the previous one left.
-func (j *contentsJournal) replay(t *testing.T, f *store.Frozen) map[string]string {
-	t.Helper()
-	contents := frozenContents(f)
-	for i, c := range j.changes {
-		if c.Kind != store.ChangedKey {
-			continue
-		}
-		removedSmall := c.Before.Value.Type() == store.TypeNone && c.After.Value.Type() == store.TypeNone
-		if !removedSmall && contents[c.Key] != dumped(c.Before.Value) {
-			t.Fatalf("change %d of %q does not start from the previous contents", i, c.Key)
-		}
-		contents[c.Key] = dumped(c.After.Value)
-	}
-	return contents
 }
 
 func frozenContents(f *store.Frozen) map[string]string {
@@ -141,7 +138,7 @@ func frozenContents(f *store.Frozen) map[string]string {
 // randomRequest returns the commands of a transaction, or a script that may be aborted.
 func randomRequest(rnd *rand.Rand, n int) (commands [][]string, aborts bool) {
 	for range 1 + rnd.IntN(12) {
-		from := [][]string{pointWrites, pointWrites, pointWrites, pointWrites, pointReads, pointReads, wholeCommands}[rnd.IntN(7)]
+		from := [][]string{pointWrites, pointWrites, pointWrites, pointWrites, pointReads, pointReads, wholeCommands, stringCommands, stringCommands}[rnd.IntN(9)]
 		commands = append(commands, expand(rnd, from[rnd.IntN(len(from))], n))
 	}
 	switch rnd.IntN(8) {
@@ -155,7 +152,7 @@ func randomRequest(rnd *rand.Rand, n int) (commands [][]string, aborts bool) {
 	return commands, false
 }
 
-// P6: whether a node changes a collection in place has no effect on replies, work or digests.
+// P6: whether a node changes a value in place has no effect on replies, work or digests.
 // Replies, frozen views and journaled values never change, and an aborted script leaves no trace.
 func TestInPlaceChangesAreUnobservable(t *testing.T) {
 	const n, rounds, requests = 1200, 20, 40
@@ -163,7 +160,7 @@ func TestInPlaceChangesAreUnobservable(t *testing.T) {
 	alone, copying, journaled := withCollections(t, n), withCollections(t, n), withCollections(t, n)
 	for range rounds {
 		var journal contentsJournal
-		start := journaled.store.StartJournal(&journal, func() {})
+		journaled.store.StartJournal(&journal, func() {}).Release()
 		var replies []resp.Value
 		var encoded []byte
 		var frozen *store.Frozen
@@ -195,10 +192,9 @@ func TestInPlaceChangesAreUnobservable(t *testing.T) {
 		}
 		frozen.Release()
 		journaled.store.StopJournal(&journal)
-		want := frozenContents(copying.store.Freeze())
-		for key, got := range journal.replay(t, start) {
-			if got != want[key] {
-				t.Fatalf("the journal leaves the wrong contents in %q", key)
+		for i, v := range journal.values {
+			if dumped(v) != journal.contents[i] {
+				t.Fatalf("a later command changed a journaled %s", v.Type())
 			}
 		}
 	}
@@ -261,7 +257,7 @@ func changing(template string) []string {
 }
 
 // Changes to a few elements of a large collection are made in place, and reading a few elements in
-// between does not bring the copies back. That also holds in a script, even if there is a journal.
+// between does not bring the copies back. That also holds in a script, and with a journal.
 func TestPointCommandsDoNotCopyBlocks(t *testing.T) {
 	testkit.SkipIfRace(t)
 	const limit = 2000 // bytes; copying one path takes more
@@ -284,6 +280,80 @@ func TestPointCommandsDoNotCopyBlocks(t *testing.T) {
 		others := changing(write)
 		if extra := bytesPerRound(t, m, false, append(others, write)...) - bytesPerRound(t, m, false, others...); extra > limit*3/2 {
 			t.Errorf("%s allocates %d bytes", write, extra)
+		}
+	}
+}
+
+// perRequest returns the bytes allocated and the work charged when the commands run as separate
+// requests.
+func perRequest(t *testing.T, m *memory, templates ...string) (allocated, work int64) {
+	t.Helper()
+	const rounds = 100
+	rnd := rand.New(rand.NewPCG(1, 2))
+	var calls []command.Call
+	for range 2 * rounds {
+		for _, template := range templates {
+			args := byteArgs(expand(rnd, template, 5000))
+			spec, _ := m.table.Lookup(args)
+			calls = append(calls, command.Call{Spec: spec, Args: args})
+		}
+	}
+	run := func(calls []command.Call) {
+		for i := range calls {
+			m.update(func(tx *store.Tx) {
+				if reply := calls[i].Write(tx, m); reply.IsError() {
+					t.Fatalf("%q: %s", calls[i].Args, reply.Bytes())
+				}
+				work += tx.Work()
+			})
+		}
+	}
+	run(calls[:len(calls)/2]) // the first edit after a SET copies the string
+	work = 0
+	return allocatedBy(func() { run(calls[len(calls)/2:]) }) / rounds, work / rounds
+}
+
+// A journal adds only a small record to a request that changes a few elements of a collection.
+func TestJournalDoesNotCopyBlocks(t *testing.T) {
+	testkit.SkipIfRace(t)
+	alone, journaled := withCollections(t, 5000), withCollections(t, 5000)
+	journaled.store.StartJournal(new(contentsJournal), func() {}).Release()
+	for _, m := range []*memory{alone, journaled} {
+		m.transact(t, []string{"XGROUP", "CREATE", "stream", "g", "0", "MKSTREAM"})
+		for range 5000 {
+			m.transact(t, []string{"XADD", "stream", "*", "f", "v"})
+		}
+	}
+	for _, write := range slices.Concat(pointWrites, []string{"XADD stream MAXLEN 5000 * f $m", "XREADGROUP GROUP g c COUNT 1 STREAMS stream >"}) {
+		without, _ := perRequest(t, alone, write)
+		if with, _ := perRequest(t, journaled, write); with > without+1200 {
+			t.Errorf("%s allocates %d bytes with a journal and %d without", write, with, without)
+		}
+	}
+}
+
+// Editing a string, and whatever else is O(1) in Redis, neither copies nor hashes the string, with
+// or without a journal.
+func TestStringEditsDoNotDependOnTheLength(t *testing.T) {
+	testkit.SkipIfRace(t)
+	for _, length := range []int{store.MaxCopied * 3 / 4, 4 << 20} {
+		m := newMemory(t, 1)
+		m.transact(t, []string{"SET", "k", strings.Repeat("x", length)}, []string{"PFADD", "sketch"})
+		perRequest(t, m, "PFADD sketch"+strings.Repeat(" $n", 40)) // makes the sketch dense
+		for range 2 {
+			cases := [][]string{{"PFADD sketch new$n"}}
+			for _, template := range stringCommands {
+				cases = append(cases, []string{strings.ReplaceAll(strings.ReplaceAll(template, "$k", "k"), "$m", "x")})
+			}
+			if length > store.MaxCopied {
+				cases = append(cases, []string{"RENAME k k2", "RENAME k2 k"})
+			}
+			for _, c := range cases {
+				if allocated, work := perRequest(t, m, append(c, "BITFIELD k INCRBY u8 0 1")...); allocated > 3000 || work > 10_000 {
+					t.Errorf("%d bytes: %q and an edit allocate %d bytes and are charged %d", length, c, allocated, work)
+				}
+			}
+			m.store.StartJournal(new(contentsJournal), func() {}).Release()
 		}
 	}
 }

@@ -39,13 +39,14 @@ const (
 	sketchAddWork   = 50      // adding an element; a sparse sketch costs 1 more per byte
 )
 
-// findSketch returns the entry and the sketch at key. Both are nil if the key does not exist.
+// findSketch returns the entry and the sketch at key. Both are nil if the key does not exist. The
+// sketch is valid until the key changes.
 func findSketch(r *store.Reader, key []byte) (*store.Entry, *hyperloglog.Sketch, error) {
 	e, err := findString(r, key)
 	if e == nil || err != nil {
 		return nil, nil, err
 	}
-	s, ok := hyperloglog.Parse(e.Value().Bytes())
+	s, ok := hyperloglog.Parse(r.Borrow(e).Bytes())
 	if !ok {
 		return nil, nil, resp.ErrNotHLL
 	}
@@ -60,6 +61,9 @@ func pfadd(tx *store.Tx, op namesOp) resp.Value {
 	e, s, err := findSketch(&tx.Reader, op.key)
 	if err != nil {
 		return resp.Err(err)
+	}
+	if s != nil && s.Dense() {
+		return pfaddDense(tx, e, op)
 	}
 	changed := e == nil
 	if changed {
@@ -83,6 +87,18 @@ func pfadd(tx *store.Tx, op namesOp) resp.Value {
 		storeSketch(tx, op.key, s)
 	}
 	return resp.Flag(changed)
+}
+
+// pfaddDense changes the registers of a dense sketch in place.
+func pfaddDense(tx *store.Tx, e *store.Entry, op namesOp) resp.Value {
+	s := tx.EditString(e, 0)
+	for _, element := range op.names {
+		if tx.Spend(sketchAddWork + int64(len(element))); tx.Left() < 0 {
+			return resp.Err(resp.ErrWork)
+		}
+		hyperloglog.AddDense(&s, element)
+	}
+	return resp.Flag(storeString(tx, &s, op.key, "pfadd"))
 }
 
 // unionOf returns the union of the sketches at keys, ignoring missing keys.

@@ -26,7 +26,7 @@ func encodingOf(r *store.Reader, e *store.Entry) resp.Value {
 	name := ""
 	switch e.Type() {
 	case store.TypeString:
-		name = encodingOfString(e.Value().Bytes())
+		name = encodingOfString(r.Borrow(e).Bytes())
 	case store.TypeHash:
 		name = encodingOfHash(r.Borrow(e).Hash())
 	case store.TypeList:

@@ -169,11 +169,8 @@ func linsert(tx *store.Tx, e *store.Entry, op linsertOp) resp.Value {
 	if at < 0 {
 		return resp.Int(-1)
 	}
-	if op.after {
-		at++
-	}
 	tx.SpendChanges(1)
-	l.Insert(at, op.item)
+	l.InsertBeside(at, op.after, op.item)
 	storeCollection(tx, e, op.key, store.TypeList, l.Body(), "linsert")
 	return resp.Int(int64(l.Len()))
 }
@@ -184,7 +181,7 @@ func lrem(tx *store.Tx, e *store.Entry, op indexOp) resp.Value {
 	if e == nil {
 		return resp.Zero
 	}
-	l, from, limit, removed := tx.Edit(e).List(), 0, op.index, int64(0)
+	l, from, limit := tx.Edit(e).List(), 0, op.index
 	if limit <= 0 {
 		limit = math.MaxInt64
 	}
@@ -195,20 +192,16 @@ func lrem(tx *store.Tx, e *store.Entry, op indexOp) resp.Value {
 			}
 		}
 	}
-	l.DeleteFunc(from, func(item []byte) (remove, more bool) {
+	removed := l.Remove(op.item, from, func(item []byte, removed int) bool {
 		// Charge for the bytes too, because retained items may be copied.
 		tx.SpendTime(compareWork)
 		tx.Spend(int64(len(item)))
-		remove = bytes.Equal(item, op.item)
-		if remove {
-			removed++
-		}
-		return remove, removed < limit && tx.Left() >= 0
+		return int64(removed) < limit && tx.Left() >= 0
 	})
 	if removed > 0 {
 		storeCollection(tx, e, op.key, store.TypeList, l.Body(), "lrem")
 	}
-	return resp.Int(removed)
+	return resp.Int(int64(removed))
 }
 
 func ltrim(tx *store.Tx, e *store.Entry, op rangeOp) resp.Value {

@@ -72,18 +72,8 @@ func withoutAt(tx *store.Tx, e *store.Entry, positions []int) collection.Set {
 		return s
 	}
 	spendOnBatch(tx, e, len(removed), rebuildWork)
-	rest, i := tx.Reader.Set(nil), 0
-	rest.Fill(func(yield func([]byte) bool) {
-		for member := range s.All() {
-			if len(removed) > 0 && removed[0] == i {
-				removed = removed[1:]
-			} else if !yield(member) {
-				return
-			}
-			i++
-		}
-	})
-	return rest
+	s.DeleteAllAt(removed)
+	return s
 }
 
 func srandmember(r *store.Reader, e *store.Entry, op randomOp) resp.Value {

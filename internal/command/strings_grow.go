@@ -15,7 +15,7 @@ func growSpecs() []*Spec {
 		},
 		{
 			Name: "setrange", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyUpdate), Since: "2.2.0",
-			Complexity: "O(N) in the length of the string",
+			Complexity: "O(N) in the number of bytes written, including padding",
 			Summary:    "Overwrites a string starting at an offset, padding it with zero bytes if needed.", Syntax: "key offset value",
 			Do: paddingWrites(parseSetRange, setRange, func(op setRangeOp) int64 { return op.offset }),
 		},
@@ -105,7 +105,7 @@ func setRange(tx *store.Tx, e *store.Entry, op setRangeOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	s.Change(int(op.offset), int(end), func(b []byte) { copy(b, op.value) })
+	s.Write(int(op.offset), op.value)
 	storeString(tx, &s, op.key, "setrange")
 	return resp.Int(int64(len(s.Bytes())))
 }
@@ -119,8 +119,9 @@ func editString(tx *store.Tx, e *store.Entry, length int64) (store.StringEditor,
 }
 
 // storeString stores the string and records the event, unless the string is unchanged.
-func storeString(tx *store.Tx, s *store.StringEditor, key []byte, event string) {
-	if s.Store(key) {
+func storeString(tx *store.Tx, s *store.StringEditor, key []byte, event string) (changed bool) {
+	if changed = s.Store(key); changed {
 		tx.Notify(store.ClassString, event, key)
 	}
+	return changed
 }

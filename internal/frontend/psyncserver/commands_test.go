@@ -83,12 +83,7 @@ func (s *testStore) line(tb testing.TB, line string) {
 // follow starts journaling changes and returns a writer to translate them.
 func (s *testStore) follow() *writer {
 	s.StartJournal(s, func() {}).Release()
-	w := &writer{db: -1, fieldTTLs: true, marker: []byte("marker")}
-	s.View(0, 0, func(r *store.Reader) {
-		sys := r.System()
-		w.seed = sys.ValueSeed()
-	})
-	return w
+	return newWriter(true)
 }
 
 // commands returns the translation of the changes since the last call.
@@ -131,7 +126,7 @@ func (s *testStore) contents(tb testing.TB) []string {
 				list = append(list, fmt.Sprintf("%d %q %d %q", db, r.Key, r.ExpireTime, streamContents(body)))
 				return nil
 			}
-			list = append(list, fmt.Sprintf("%d %q %s %d %x %q", db, r.Key, r.Value.Type(), r.ExpireTime, body.Hash(1), r.Value.Bytes()))
+			list = append(list, fmt.Sprintf("%d %q %s %d %x %.200q", db, r.Key, r.Value.Type(), r.ExpireTime, body.Hash(1), r.Value.Bytes()))
 			return nil
 		})
 		if err != nil {
@@ -230,19 +225,61 @@ func streamCommands(d dice.Dice) (commands [][]string) {
 // P1: Replay also yields the same data when a single script makes all changes and the journal
 // merges them per key.
 func TestTranslatedMergedChangesAreEquivalent(t *testing.T) {
-	const run = `local at = 1
-		while at <= #ARGV do redis.pcall(unpack(ARGV, at + 1, at + ARGV[at])) at = at + ARGV[at] + 1 end`
-	inScripts := func(commands [][]string) (scripts [][]string) {
+	searchForDifference(t, func(commands [][]string) string {
+		var scripts [][]string
 		for some := range slices.Chunk(commands, 25) {
-			script := []string{"EVAL", run, "0"}
-			for _, args := range some {
-				script = append(append(script, strconv.Itoa(len(args))), args...)
-			}
-			scripts = append(scripts, script)
+			scripts = append(scripts, inScript(some, ""))
 		}
-		return scripts
+		return differs(t, scripts)
+	})
+}
+
+// inScript returns an EVAL call that runs the commands and then the given code.
+func inScript(commands [][]string, end string) []string {
+	script := []string{"EVAL", `local at = 1
+		while at <= #ARGV do redis.pcall(unpack(ARGV, at + 1, at + ARGV[at])) at = at + ARGV[at] + 1 end ` + end, "0"}
+	for _, args := range commands {
+		script = append(append(script, strconv.Itoa(len(args))), args...)
 	}
-	searchForDifference(t, func(commands [][]string) string { return differs(t, inScripts(commands)) })
+	return script
+}
+
+// P1: Replay also yields the same data if large values are edited in place or in batches, and if
+// some of the edits are rolled back.
+func TestTranslatedEditsOfLargeValuesAreEquivalent(t *testing.T) {
+	testkit.SkipIfRace(t)
+	// # stands for a random number, and * for a hundred of them.
+	fill := []string{"HSET h * * * * * * * * * * * *", "SADD s * * *", "ZADD z * * * *", "RPUSH l * * *"}
+	templates := slices.Concat(fill, []string{
+		"HSET h # #", "HSET h *", "HDEL h #", "HDEL h * * *", "HINCRBY h # 1", "HPEXPIRE h 1# FIELDS 2 # #", "HPERSIST h FIELDS 100 *",
+		"SADD s #", "SREM s #", "SREM s *", "SPOP s", "SPOP s 100", "SMOVE s s2 #",
+		"ZADD z GT # #", "ZINCRBY z 0.1 #", "ZREM z #", "ZREM z *", "ZPOPMAX z 3", "ZREMRANGEBYSCORE z # #",
+		"LPUSH l #", "RPOP l 3", "LSET l 70 #", "LINSERT l AFTER # #", "LINSERT l BEFORE # #", "LREM l -1 #", "LREM l 1 #", "LREM l 0 #",
+		"LMOVE l l LEFT RIGHT", "LTRIM l 2 -3", "PEXPIRE l 1#",
+		"SETBIT b #00 1", "SETRANGE b #00 #", "APPEND b #", "BITFIELD b SET u8 # 1 OVERFLOW FAIL INCRBY u2 #000 9", "GET b",
+		"RENAME b b2", "RENAME b2 b", "COPY b b2 REPLACE", "DEL b", "PEXPIRE b 1#", "PFADD p * * * * * * * *", "PFADD p x#",
+	})
+	rnd := testkit.Rand(t)
+	expand := func(template string) (args []string) {
+		for _, arg := range strings.Fields(strings.ReplaceAll(template, "*", strings.Repeat("# ", 100))) {
+			args = append(args, strings.ReplaceAll(arg, "#", strconv.Itoa(1+rnd.IntN(1500))))
+		}
+		return args
+	}
+	var requests [][]string
+	for _, template := range fill {
+		requests = append(requests, expand(template))
+	}
+	for range 500 {
+		commands := make([][]string, 1+rnd.IntN(6))
+		for i := range commands {
+			commands[i] = expand(templates[rnd.IntN(len(templates))])
+		}
+		requests = append(requests, commands[0], inScript(commands[1:], []string{"", "", "return ('x'):rep(1e9)"}[rnd.IntN(3)]))
+	}
+	if diff := differs(t, requests); diff != "" {
+		t.Errorf("%.3000s", diff)
+	}
 }
 
 // P1: Replay reproduces the order of a small hash and keeps its TTLs, even if all fields are
@@ -272,11 +309,11 @@ func TestTranslatedHashesKeepTheirOrder(t *testing.T) {
 func TestChangesOfAScriptAreMerged(t *testing.T) {
 	s := newTestStore(t)
 	s.follow()
-	if err := s.do([][]byte{[]byte("EVAL"), []byte("for i = 1, 1000 do redis.call('rpush', 'l', i) end"), []byte("0")}); err != nil {
+	if err := s.do([][]byte{[]byte("EVAL"), []byte("for i = 1, 1000 do redis.call('hset', 'h', 'f', i) end"), []byte("0")}); err != nil {
 		t.Fatal(err)
 	}
-	if changes := s.changes[0]; len(changes) != 1 || changes[0].After.Value.Len() != 1000 {
-		t.Errorf("the journal has %d changes", len(changes))
+	if changes := s.changes[0]; len(changes) != 1 || len(changes[0].Effects) > 2000 {
+		t.Errorf("the journal has %d changes, the first with %d bytes of effects", len(changes), len(changes[0].Effects))
 	}
 }
 
@@ -291,8 +328,8 @@ func TestChangesOfAnAbortedScriptAreNotMerged(t *testing.T) {
 			(&command.Call{Spec: s.table.ByName("eval"), Args: args}).Write(tx, command.NopObserver{})
 		}
 	})
-	if changes := s.changes[0]; len(changes) != 1 || string(changes[0].After.Value.Bytes()) != "2" {
-		t.Errorf("the journal has %d changes, and the first sets the value to %s", len(changes), changes[0].After.Value.Bytes())
+	if changes := s.changes[0]; len(changes) != 1 || string(changes[0].Value.Bytes()) != "2" {
+		t.Errorf("the journal has %d changes, and the first sets the value to %s", len(changes), changes[0].Value.Bytes())
 	}
 }
 
@@ -312,27 +349,30 @@ func TestSmallChangesAreShort(t *testing.T) {
 	}
 	w := a.follow()
 	for _, c := range []struct{ line, want string }{
-		{"HSET h f7 w g 1", "HSET h f7 w g 1|HSET h g 1 f7 w"},
+		{"HSET h f7 w g 1", "HSET h f7 w g 1"},
 		{"HDEL h f7", "HDEL h f7"},
 		{"HPEXPIRE h 1000 FIELDS 1 f8", "HPEXPIREAT h 1800000001000 FIELDS 1 f8"},
 		{"SADD s m1 new", "SADD s new"},
-		{"SMOVE s s2 m9", "MULTI;SREM s m9;SADD s2 m9;EXEC|MULTI;SADD s2 m9;SREM s m9;EXEC"},
+		{"SMOVE s s2 m9", "MULTI;SREM s m9;SADD s2 m9;EXEC"},
 		{"ZINCRBY z 0.5 m7", "ZADD z 7.5 m7"},
-		{"ZREMRANGEBYRANK z 0 1", "ZREM z m0 m1"},
+		{"ZREMRANGEBYRANK z 0 1", "ZREMRANGEBYRANK z 0 1"},
 		{"LPUSH l a b", "LPUSH l a b"},
 		{"LPOP l 2", "LTRIM l 2 -1"},
 		{"RPOP same", "LTRIM same 0 4998"},
-		{"LPOP same", "LREM same 1 x"},
+		{"LPOP same", "LTRIM same 1 -1"},
 		{"LTRIM l 0 3999", "LTRIM l 0 3999"},
 		{"LSET l 2000 new", "LSET l 2000 new"},
 		{"LREM l 1 i3000", "LREM l 1 i3000"},
-		{"LINSERT l AFTER i1000 x", "MULTI;LSET l 1001 marker;LINSERT l BEFORE marker x;LSET l 1002 i1001;EXEC"},
-		{"LMOVE l l LEFT RIGHT", "LMOVE l l LEFT RIGHT"},
-		{"RPOPLPUSH l l", "LMOVE l l RIGHT LEFT"},
+		{"LINSERT l AFTER i1000 x", "LINSERT l AFTER i1000 x"},
+		{"LMOVE l l LEFT RIGHT", "MULTI;LTRIM l 1 -1;RPUSH l i0;EXEC"},
+		{"RPOPLPUSH l l", "MULTI;LTRIM l 0 3998;LPUSH l i0;EXEC"},
 		{"PEXPIREAT h 1900000000000", "PEXPIREAT h 1900000000000"},
 		{"HINCRBY h g 4", "HSET h g 5"},
 		{"PERSIST h", "PERSIST h"},
 		{"APPEND str abc", "APPEND str abc"},
+		{"SETBIT str 9 1", "SETRANGE str 1 @"},
+		{"SETBIT bitmap 8000001 1", "SETRANGE bitmap 1000000 @"},
+		{"BITFIELD bitmap SET u8 #5 65 INCRBY u8 #900000 66", "MULTI;SETRANGE bitmap 5 A;SETRANGE bitmap 900000 B;EXEC"},
 		{"INCR counter", "SET counter 1"},
 		{"SET counter 5 EX 10", "SET counter 5 PXAT 1800000010000"},
 		{"XADD q MAXLEN 5000 20000-1 a b", "MULTI;XADD q 20000-1 a b;XTRIM q MAXLEN 5000;EXEC"},
@@ -348,8 +388,8 @@ func TestSmallChangesAreShort(t *testing.T) {
 		{"XGROUP SETID q g $", "XGROUP SETID q g 20000-1 ENTRIESREAD -1"},
 		{
 			"EVAL redis.call('xadd','q','20001-1','a','b');redis.call('xreadgroup','group','g','c','streams','q','>');redis.call('xdel','q','20001-1') 0",
-			"MULTI;XADD q 20001-1  ;XCLAIM q g c 0 20001-1 TIME 1800000000000 RETRYCOUNT 1 FORCE JUSTID;XDEL q 20001-1;" +
-				"XGROUP SETID q g 20001-1 ENTRIESREAD 5002;EXEC",
+			"MULTI;XADD q 20001-1 a b;XCLAIM q g c 0 20001-1 TIME 1800000000000 RETRYCOUNT 1 FORCE JUSTID;" +
+				"XGROUP SETID q g 20001-1 ENTRIESREAD 5002;XDEL q 20001-1;EXEC",
 		},
 		{"XNACK q g SILENT IDS 1 14001-1", "XNACK q g FAIL IDS 1 14001-1 RETRYCOUNT 0 FORCE"},
 		{"XGROUP DELCONSUMER q g c", "XGROUP DELCONSUMER q g c"},
@@ -367,7 +407,7 @@ func TestSmallChangesAreShort(t *testing.T) {
 		for _, args := range a.commands(t, w) {
 			got = append(got, string(bytes.Join(args, []byte(" "))))
 		}
-		if text := strings.Join(got, ";"); !slices.Contains(strings.Split(c.want, "|"), strings.TrimPrefix(text, "SELECT 0;")) {
+		if text := strings.Join(got, ";"); strings.TrimPrefix(text, "SELECT 0;") != c.want {
 			t.Errorf("%s was translated to %.200s, want %s", c.line, text, c.want)
 		}
 	}
@@ -382,7 +422,7 @@ func TestLargeGroupsAreAtomicOnlyForStandbys(t *testing.T) {
 		changes[i] = message
 	}
 	for standby, n := range map[bool]int{false: 2, true: len(changes)} {
-		w := writer{fieldTTLs: standby}
+		w := newWriter(standby)
 		if atomic := bytes.HasPrefix(w.group(nil, changes[:n]), resp.AppendRequest(nil, "MULTI")); atomic != standby {
 			t.Errorf("standby is %v, but atomic is %v", standby, atomic)
 		}

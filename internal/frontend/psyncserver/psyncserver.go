@@ -2,10 +2,9 @@
 // full copy of the data, and then each change in the form of Redis 7.0 commands. Standby Holdfast
 // clusters use the same protocol. The package is independent of the Raft log and of other clients.
 //
-// There is no overhead until a replica connects. The store then reports the old and new values of
-// each changed key, which share most of their memory, and a separate goroutine translates the
-// difference into commands. The translation is the same whether the key was changed by a command,
-// by a script or by expiry.
+// There is no overhead until a replica connects. The store then reports each changed key with its
+// new value or with the effects of an edit, and a separate goroutine encodes them as commands. The
+// result is the same whether the key was changed by a command, by a script or by expiry.
 package psyncserver
 
 import (

@@ -37,7 +37,7 @@ type stream struct {
 	}
 	lost atomic.Bool // see warnLostTTLs
 
-	writer writer // this field and the next two are owned by the stream's goroutine
+	writer *writer // this field and the next two are owned by the stream's goroutine
 	out    []byte
 	pinged time.Duration
 }
@@ -52,7 +52,7 @@ type queued struct {
 
 const (
 	changeBytes   = 256       // approximate memory of a change, excluding its value
-	treeBytes     = 4 << 10   // approximate memory copied when a large collection changes slightly
+	treeBytes     = 4 << 10   // nominal memory of a replaced multi-block collection
 	maxWaiting    = 256 << 20 // limit on the memory of untranslated changes, in bytes
 	keepBacklog   = 16 << 20  // bytes retained for partial resynchronization
 	keepStream    = time.Minute
@@ -62,11 +62,7 @@ const (
 
 func newStream(up *Server, fieldTTLs bool) *stream {
 	s := &stream{server: up, fieldTTLs: fieldTTLs, id: randomHex(), done: make(chan struct{}), more: make(chan struct{}, 1)}
-	s.writer = writer{db: -1, fieldTTLs: fieldTTLs, marker: []byte(randomHex())}
-	up.cfg.Store.View(0, 0, func(r *store.Reader) { // the seed cannot change while there are keys
-		sys := r.System()
-		s.writer.seed = sys.ValueSeed()
-	})
+	s.writer = newWriter(fieldTTLs)
 	s.mu.backlog.end = 1 // so that offset 0 never matches
 	return s
 }
@@ -81,30 +77,22 @@ func (s *stream) Changed(changes []store.Change) {
 	size := int64(0)
 	for i := range changes {
 		c := &changes[i]
-		size += changeBytes + int64(len(c.Key)+len(c.Text)) + retainedBytes(c)
+		size += changeBytes + int64(len(c.Key)+len(c.Text)+len(c.Effects)) + retainedBytes(c)
 	}
 	s.add(queued{changes: changes}, size)
 }
 
-// retainedBytes estimates the memory that a queued change keeps alive. A large new value is live
-// anyway, whereas a small one is a copy. APPEND reuses a large old value's memory.
+// retainedBytes estimates the memory that the value of a queued change keeps alive. A small value
+// is a copy, whereas a large one is live anyway unless the key keeps being overwritten.
 func retainedBytes(c *store.Change) int64 {
-	was, is := c.Before.Value.Bytes(), c.After.Value.Bytes()
-	if len(was) > 0 && len(is) > 0 && &was[0] == &is[0] {
+	switch n := len(c.Value.Bytes()); {
+	case !c.Value.Copied() && !c.Existed:
 		return 0
-	}
-	if c.After.Value.Copied() {
-		return weight(&c.Before.Value) + int64(len(is))
-	}
-	return weight(&c.Before.Value)
-}
-
-// weight estimates how many bytes of v are copied when it changes slightly.
-func weight(v *store.Value) int64 {
-	if n := len(v.Bytes()); n > 0 || v.Len() == 0 {
+	case n == 0 && c.Value.Len() > 0:
+		return treeBytes
+	default:
 		return int64(n)
 	}
-	return treeBytes
 }
 
 func (s *stream) Lost() { s.end("a snapshot was installed") }

@@ -3,6 +3,8 @@ package collection
 import (
 	"slices"
 	"sort"
+
+	"github.com/holdfast/holdfast/internal/redis/effects"
 )
 
 // Applying changes as a batch is cheaper than applying them individually, because the batch is
@@ -47,7 +49,12 @@ func (s *Set) DeleteAll(names [][]byte) (deleted int) {
 // mergeAll adds the given members to a set, or removes them if remove is true.
 func (t *tree) mergeAll(names [][]byte, remove bool) {
 	l := loader{t: t, elems: make([]pending, 0, len(names))}
+	op := effects.SAdd
+	if remove {
+		op = effects.SRem
+	}
 	for _, name := range names {
+		t.record(op, name)
 		l.addRef(name, remove)
 	}
 	l.merge()
@@ -69,6 +76,7 @@ func (h *Hash) SetAll(pairs [][]byte) (added int) {
 	}
 	l := loader{t: &h.t}
 	for pair := range slices.Chunk(pairs, 2) {
+		h.t.record(effects.HSet, pair...)
 		l.addField(&Field{Name: pair[0], Value: pair[1]})
 	}
 	l.merge()
@@ -86,6 +94,7 @@ func (h *Hash) DeleteAll(names [][]byte) (deleted int) {
 	}
 	l := loader{t: &h.t}
 	for _, name := range names {
+		h.t.record(effects.HDel, name)
 		l.addField(&Field{Name: name})
 		l.elems[len(l.elems)-1].deleted = true
 	}
@@ -176,9 +185,11 @@ func (z *SortedSet) replace(l *loader, next func(elem []byte, given []pending) [
 			scores.addRef(old, true)
 		}
 		if elem != nil {
+			z.recordSet(memberOf(elem))
 			scores.addRef(elem, false)
 			names.addRef(elem, false)
 		} else {
+			z.t.record(effects.ZRem, old[scoreSize:])
 			names.addRef(old, true)
 		}
 	}

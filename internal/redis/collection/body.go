@@ -2,6 +2,7 @@ package collection
 
 import (
 	"sync/atomic"
+	"unsafe"
 
 	"github.com/zeebo/xxh3"
 )
@@ -128,6 +129,11 @@ func (t *tree) body() Body {
 		if edit.log == nil {
 			b.Tree.shared.Store(true)
 		}
+	}
+	if edit.recording {
+		edit.log.recorded = recordedEdit{b.Tree, unsafe.SliceData(b.Block), edit.effects} //nolint:gosec // addresses are only compared
+	} else if edit.log != nil {
+		edit.log.recorded = recordedEdit{} // a private block may have the same address as the last one
 	}
 	return b
 }

@@ -33,4 +33,7 @@
 // overwrite.
 //
 // Whether a change is made in place affects block boundaries at most, which are not observable.
+//
+// For replication, an edit can also record its changes as Redis commands; see Log.TakeEffects.
+// Every method that changes a collection must either record the change or stop the recording.
 package collection

@@ -1,6 +1,10 @@
 package collection
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/effects"
+)
 
 // mode determines how a handle treats the Body that it was opened on.
 type mode uint8
@@ -49,12 +53,14 @@ type edit struct {
 	floor        stamp // see Tree.floor
 	privateBlock bool
 	patched      bool // the handle has called patch
+	recording    bool // effects holds all changes so far
+	effects      effects.List
 }
 
 func (t *tree) beginEdit(b *Body) {
 	t.stamp = max(t.stamp, b.log.clock.next())
 	b.log.clock = t.stamp
-	t.edit = edit{log: b.log, privateBlock: b.privateBlock}
+	t.edit = edit{log: b.log, privateBlock: b.privateBlock, recording: b.log.Recording && b.Len > 0}
 	switch {
 	case b.privateBlock:
 		t.root.stamp = t.stamp
@@ -127,6 +133,10 @@ func (s *subtree) detach(since stamp) {
 //
 // The zero Log is empty. A Log is not safe for concurrent use and must not be copied.
 type Log struct {
+	// Recording makes handles record their changes; see TakeEffects.
+	Recording bool
+	recorded  recordedEdit
+
 	clock stamp // the stamp of the latest edit
 	start stamp // clock at the last Reset
 	saved stamp // clock at the last savepoint
@@ -152,6 +162,16 @@ const (
 	// maxPatches is roughly the number of changes that fit in a Log.
 	maxPatches = 256
 )
+
+// SaveBytes saves b, which need not belong to a collection, so that Rollback restores it. It
+// returns false if b does not fit in the Log.
+func (l *Log) SaveBytes(b []byte) bool {
+	fits := l.size()+len(b) < maxLogBytes
+	if fits {
+		l.saveSpan(b)
+	}
+	return fits
+}
 
 func (l *Log) full() bool { return l.size() >= maxLogBytes }
 
@@ -207,5 +227,5 @@ func (l *Log) truncate(p Savepoint) {
 	clear(l.spans[p.spans:])
 	clear(l.sources[p.sources:])
 	l.slots, l.spans, l.data, l.sources = l.slots[:p.slots], l.spans[:p.spans], l.data[:p.data], l.sources[:p.sources]
-	l.saved, l.unfinished = l.clock, 0
+	l.saved, l.unfinished, l.recorded = l.clock, 0, recordedEdit{}
 }

@@ -166,7 +166,7 @@ func changeList(l *List, rnd *rand.Rand, names [][]byte, remove bool) {
 	at := []int{0, l.Len(), rnd.IntN(l.Len() + 1)}[rnd.IntN(3)]
 	switch op := rnd.IntN(20); {
 	case remove && op == 0:
-		l.DeleteFunc(at, func(item []byte) (remove, more bool) { return item[0] == '7', rnd.IntN(100) > 0 })
+		l.deleteFunc(at, func(item []byte) (remove, more bool) { return item[0] == '7', rnd.IntN(100) > 0 })
 	case remove:
 		at = max(min(at, l.Len()-len(names)), 0)
 		l.Delete(at, min(at+len(names), l.Len()))

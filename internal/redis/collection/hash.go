@@ -1,6 +1,10 @@
 package collection
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/holdfast/holdfast/internal/redis/effects"
+)
 
 // Hash maps field names to values with optional TTLs. The zero Hash must not be used.
 //
@@ -38,7 +42,12 @@ func HashOf(b Body, seed uint64) (h Hash) {
 }
 
 // Body completes the pending changes and returns the result.
-func (h *Hash) Body() Body { return h.t.body() }
+func (h *Hash) Body() Body {
+	if !h.t.linear && h.Small() {
+		h.t.stopRecording() // separate commands might leave the fields in another order
+	}
+	return h.t.body()
+}
 
 // Len returns the number of fields.
 func (h *Hash) Len() int { return h.t.root.n }
@@ -155,6 +164,7 @@ func (h *Hash) Scan(cursor uint64, count int, fn func(f Field)) uint64 {
 // Set adds or replaces a field with a copy of f, and reports whether the field is new.
 func (h *Hash) Set(f Field) (added bool) {
 	i, old := h.find(f.Name)
+	h.recordSet(&f, old)
 	var head [24]byte
 	e := element{appendFieldHeader(head[:0], &f), f.Name, f.Value}
 	if h.t.linear && !h.staysSmall(old, &e) {
@@ -182,6 +192,7 @@ func (h *Hash) staysSmall(old []byte, e *element) bool {
 func (h *Hash) Delete(name []byte) bool {
 	i, old := h.find(name)
 	if old != nil {
+		h.t.record(effects.HDel, name)
 		h.t.splice(i, i+1, nil)
 	}
 	return old != nil

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/redis/effects"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -74,40 +76,55 @@ func changeAround(rnd *rand.Rand, b Body, n int) Body {
 }
 
 // P6: however often a hash crosses the limits, it can be rebuilt from its fields, as from a
-// snapshot or a DUMP payload, or from the previous version and HashChanges, as on a standby.
+// snapshot or a DUMP payload, or by repeating the recorded commands, as on a standby.
 func TestHashesCanBeRebuiltAcrossTheLimits(t *testing.T) {
 	rnd := testkit.Rand(t)
 	for _, n := range []int{3, 100, MaxSmallFields} {
 		var body Body
 		for step := range 600 {
-			before := HashOf(body, seed)
-			body = changeAround(rnd, body, n)
+			patched, log := body, Log{Recording: true}
+			body = changeAround(rnd, body.Edit(&log, false), n)
 			after := HashOf(body, seed)
-			inserted, loaded, patched := HashOf(Body{}, seed), HashOf(Body{}, seed), before
+			inserted, loaded := HashOf(Body{}, seed), HashOf(Body{}, seed)
 			for f := range after.All() {
 				if inserted.Set(f); !hasField(&after, f) {
 					t.Fatalf("%d fields, step %d: Get does not find %q", n, step, f.Name)
 				}
 			}
 			loaded.Load(after.All())
-			var changed []Field
-			HashChanges(&before, &after, func(name []byte) { patched.Delete(name) }, func(_, f Field) { changed = append(changed, f) })
-			for _, f := range changed { // shrink first, so that the hash is large only if it has to be
-				if old, found := patched.Get(f.Name); found && len(f.Value) < len(old.Value) {
-					patched.Set(f)
-				}
+			if list, ok := log.TakeEffects(body); ok {
+				patched = replayOnHash(patched, list)
+			} else {
+				patched = body
 			}
-			patched = HashOf(patched.Body(), seed)
-			for _, f := range changed {
-				patched.Set(f)
-			}
-			for how, b := range map[string]Body{"Set": inserted.Body(), "Load": loaded.Body(), "HashChanges": patched.Body()} {
+			for how, b := range map[string]Body{"Set": inserted.Body(), "Load": loaded.Body(), "effects": patched} {
 				if checkHash(t, how, b); b.Hash(seed) != body.Hash(seed) || b.Size() != body.Size() {
 					t.Fatalf("%d fields, step %d: %s gives %q, want %q", n, step, how, fieldNames(b), fieldNames(body))
 				}
 			}
 		}
 	}
+}
+
+// replayOnHash executes recorded commands, each with a handle of its own.
+func replayOnHash(b Body, list effects.List) Body {
+	w := effects.Writer{Emit: func(op effects.Op, args [][]byte) {
+		h := HashOf(b, seed)
+		switch {
+		case op.SetsFieldTTL():
+			f, _ := h.Get(args[len(args)-1])
+			f.ExpireTime, _ = strconv.ParseInt(string(args[1]), 10, 64) // 0 for HPERSIST
+			h.Set(f)
+		case op == effects.HSet:
+			h.SetAll(args[1:])
+		default:
+			h.DeleteAll(args[1:])
+		}
+		b = h.Body()
+	}}
+	w.WriteList(nil, list)
+	w.Flush()
+	return b
 }
 
 func hasField(h *Hash, f Field) bool {

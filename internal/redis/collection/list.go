@@ -1,6 +1,10 @@
 package collection
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/holdfast/holdfast/internal/redis/effects"
+)
 
 // List is a sequence of items. The zero List must not be used.
 type List struct{ t tree }
@@ -32,24 +36,80 @@ func (l *List) Back(i int) iter.Seq[[]byte] {
 }
 
 // Insert inserts a copy of item before index i. An index of Len() appends.
-func (l *List) Insert(i int, item []byte) { l.t.splice(i, i, &element{item}) }
+func (l *List) Insert(i int, item []byte) {
+	switch i {
+	case l.Len():
+		l.t.record(effects.RPush, item)
+	case 0:
+		l.t.record(effects.LPush, item)
+	default:
+		l.t.stopRecording() // see InsertBeside
+	}
+	l.t.splice(i, i, &element{item})
+}
+
+// InsertBeside inserts a copy of item before or after the item at index pivot, which must be the
+// first occurrence of that item. Unlike Insert, it can record an insertion at any index.
+func (l *List) InsertBeside(pivot int, after bool, item []byte) {
+	i, where := pivot, "BEFORE"
+	if after {
+		i, where = pivot+1, "AFTER"
+	}
+	l.t.record(effects.LInsert, []byte(where), l.At(pivot), item)
+	l.t.splice(i, i, &element{item})
+}
 
 // Set replaces the item at index i with a copy of item.
-func (l *List) Set(i int, item []byte) { l.t.splice(i, i+1, &element{item}) }
+func (l *List) Set(i int, item []byte) {
+	l.t.record(effects.LSet, effects.Number(i), item)
+	l.t.splice(i, i+1, &element{item})
+}
 
 // Delete removes the items in [from, to). It takes O(log n) time regardless of how many it removes.
 func (l *List) Delete(from, to int) {
-	if from < to {
-		l.t.splice(from, to, nil)
+	switch {
+	case from >= to:
+		return
+	case from == 0:
+		l.t.recordRange(effects.LTrim, to, -1)
+	case to == l.Len():
+		l.t.recordRange(effects.LTrim, 0, from-1)
+	default:
+		l.t.stopRecording()
 	}
+	l.t.splice(from, to, nil)
 }
 
 // Fill bulk-loads an empty list with copies of items.
 func (l *List) Fill(items iter.Seq[[]byte]) { l.t.fill(items) }
 
-// DeleteFunc calls fn for each item, starting at the given index. It deletes the item if fn returns
+// Remove removes the occurrences of item from the given index on, and returns their number. It calls
+// visit with each item that it has compared and the number removed so far, and stops if visit
+// returns false. item must not alias the list.
+func (l *List) Remove(item []byte, from int, visit func(compared []byte, removed int) bool) (removed int) {
+	complete := true
+	l.deleteFunc(from, func(compared []byte) (remove, more bool) {
+		if remove = string(compared) == string(item); remove {
+			removed++
+		}
+		complete = visit(compared, removed)
+		return remove, complete
+	})
+	switch {
+	case removed == 0:
+	case from == 0:
+		l.t.record(effects.LRem, effects.Number(removed), item)
+	case complete:
+		l.t.record(effects.LRem, effects.Number(-removed), item)
+	default:
+		l.t.stopRecording()
+	}
+	return removed
+}
+
+// deleteFunc calls fn for each item, starting at the given index. It deletes the item if fn returns
 // remove == true, and stops once fn returns more == false. fn must not retain the item.
-func (l *List) DeleteFunc(from int, fn func(item []byte) (remove, more bool)) {
+func (l *List) deleteFunc(from int, fn func(item []byte) (remove, more bool)) {
 	at, more := 0, true
 	l.t.prune(func(s *summary) bool {
 		if at+s.n <= from {

@@ -1,6 +1,10 @@
 package collection
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/holdfast/holdfast/internal/redis/effects"
+)
 
 // Set is a collection of distinct members. The zero Set must not be used.
 type Set struct{ t tree }
@@ -40,6 +44,7 @@ func (s *Set) Scan(cursor uint64, count int, fn func(name []byte)) uint64 {
 func (s *Set) Add(name []byte) bool {
 	i, found := s.t.search(s.t.hash(name), name)
 	if found == nil {
+		s.t.record(effects.SAdd, name)
 		s.t.splice(i, i, &element{name})
 	}
 	return found == nil
@@ -49,10 +54,34 @@ func (s *Set) Add(name []byte) bool {
 func (s *Set) Delete(name []byte) bool {
 	i, found := s.t.search(s.t.hash(name), name)
 	if found != nil {
+		s.t.record(effects.SRem, name)
 		s.t.splice(i, i+1, nil)
 	}
 	return found != nil
 }
 
 // DeleteAt removes the member at index i.
-func (s *Set) DeleteAt(i int) { s.t.splice(i, i+1, nil) }
+func (s *Set) DeleteAt(i int) {
+	if s.t.edit.recording {
+		s.t.record(effects.SRem, s.At(i))
+	}
+	s.t.splice(i, i+1, nil)
+}
+
+// DeleteAllAt removes the members at the given indexes, which must be ascending. It rebuilds the
+// set, so it is faster than DeleteAt only if it removes many of the members.
+func (s *Set) DeleteAllAt(indexes []int) {
+	old, i := s.t.root, -1
+	s.t.root = subtree{}
+	s.t.fill(func(yield func([]byte) bool) {
+		old.forward(0, func(name []byte) bool {
+			if i++; len(indexes) == 0 || indexes[0] != i {
+				return yield(name)
+			}
+			s.t.record(effects.SRem, name)
+			indexes = indexes[1:]
+			return true
+		})
+	})
+	s.t.rebalanceRoot()
+}

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"iter"
 	"sort"
+
+	"github.com/holdfast/holdfast/internal/redis/effects"
 )
 
 // SortedSet is a set of members ordered by score, with ties broken bytewise by name. The zero
@@ -182,6 +184,7 @@ func (z *SortedSet) set(m Member, old location) {
 	if old.found && old.sortKey == key {
 		return
 	}
+	z.recordSet(m)
 	var buf [64]byte
 	if len(m.Name) <= maxBytes { // the name may alias a block that changes before the name is stored
 		m.Name = append(buf[:0], m.Name...)
@@ -209,6 +212,7 @@ func (z *SortedSet) Delete(name []byte) bool {
 	if !s.found {
 		return false
 	}
+	z.t.record(effects.ZRem, name)
 	i := z.rank(name, s)
 	if z.t.splice(i, i+1, nil); z.syncIndex() {
 		z.names.splice(s.position, s.position+1, nil)
@@ -223,6 +227,7 @@ func (z *SortedSet) DeleteRange(from, to int) {
 	if from >= to {
 		return
 	}
+	z.t.recordRange(effects.ZRemRangeByRank, from, to-1)
 	const many = 30 // removing 1/30 of the members touches about half of the name index's blocks
 	removed, remaining := to-from, z.Len()-(to-from)
 	switch {

@@ -20,6 +20,8 @@ type Stream struct {
 	len   int      // number of entries
 	top   StreamID // ID of the last entry, or 0-0 if there is none
 	state StreamState
+	// replayed is the state in which the recorded commands leave a replica.
+	replayed StreamState
 
 	record    stateRecord // as stored in the tree
 	hasRecord bool        // false until a new stream's Body method is called
@@ -53,6 +55,7 @@ func StreamOf(b Body, seed uint64) Stream {
 	r.maxDeletedID, _ = decodeID(value)
 	s.findTop()
 	s.state = StreamState{LastID: cmp.Or(r.lastID, s.top), MaxDeletedID: r.maxDeletedID, EntriesAdded: r.removed + int64(s.len)}
+	s.replayed = s.state
 	return s
 }
 
@@ -64,6 +67,7 @@ func (s *Stream) findTop() {
 
 // Body completes the pending changes and returns the result.
 func (s *Stream) Body() Body {
+	recordState(s)
 	r := stateRecord{removed: s.state.EntriesAdded - int64(s.len), maxDeletedID: s.state.MaxDeletedID}
 	if s.state.LastID != s.top {
 		r.lastID = s.state.LastID
@@ -160,6 +164,7 @@ func (s *Stream) Append(id StreamID, fields [][]byte) bool {
 	if !s.state.LastID.Less(id) || len(fields) == 0 || len(fields)%2 != 0 {
 		return false
 	}
+	recordAppend(s, id, fields)
 	template := s.addTemplate(fields, 2)
 	from, step, size := 0, 1, 1+binary.MaxVarintLen32
 	if template != 0 {
@@ -187,6 +192,7 @@ func (s *Stream) Append(id StreamID, fields [][]byte) bool {
 // regardless of how many it removes.
 func (s *Stream) Delete(from, to int) {
 	if from < to {
+		recordDelete(s, from, to)
 		s.t.splice(from, to, nil)
 		if s.len -= to - from; from == s.len {
 			s.findTop()
@@ -232,6 +238,7 @@ func (s *Stream) Templates() iter.Seq[[][]byte] {
 
 // AddTemplate adds a list of field names as a template, and reports whether there was room for it.
 func (s *Stream) AddTemplate(names [][]byte) bool {
+	s.t.stopRecording()
 	return len(names) > 0 && s.addTemplate(names, 1) != 0
 }
 

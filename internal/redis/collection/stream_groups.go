@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/holdfast/holdfast/internal/redis/effects"
 	"github.com/holdfast/holdfast/internal/sys/codec"
 )
 
@@ -88,6 +89,7 @@ func (s *Stream) Groups() iter.Seq[Group] {
 
 // SetGroup adds or updates a group and reports whether it is new.
 func (s *Stream) SetGroup(g Group) (added bool) {
+	recordGroup(s, g)
 	var b keyBuffer
 	value := g.LastID.encode(appendInt(make([]byte, 0, 8+maxIDSize), g.EntriesRead))
 	return s.t.put(append(b.scope(tagGroup), g.Name...), value)
@@ -101,6 +103,7 @@ func (s *Stream) DeleteGroup(name []byte) bool {
 	if !s.t.delete(append(b.scope(tagGroup), name...)) {
 		return false
 	}
+	s.t.record(effects.XGroupDestroy, name)
 	s.t.deleteScope(b.scope(tagConsumer, name))
 	s.t.deleteScope(b.scope(tagPending, name))
 	s.t.deleteScope(b.scope(tagReleased, name))
@@ -150,6 +153,7 @@ func (s *Stream) Consumers(group []byte) iter.Seq[Consumer] {
 
 // SetConsumer adds or updates a consumer and reports whether it is new. The group must exist.
 func (s *Stream) SetConsumer(group []byte, c Consumer) (added bool) {
+	recordConsumer(s, group, c.Name)
 	var b keyBuffer
 	value := appendInt(appendInt(make([]byte, 0, 16), c.SeenTime), c.ActiveTime)
 	return s.t.put(append(b.scope(tagConsumer, group), c.Name...), value)
@@ -163,6 +167,7 @@ func (s *Stream) DeleteConsumer(group, name []byte) bool {
 	if !s.t.delete(append(b.scope(tagConsumer, group), name...)) {
 		return false
 	}
+	s.t.record(effects.XGroupDelConsumer, group, name)
 	for _, id := range slices.Collect(s.OwnedFrom(group, name, StreamID{})) {
 		s.t.delete(id.encode(b.scope(tagPending, group)))
 	}
@@ -261,6 +266,7 @@ func (s *Stream) HasReleased() bool { return s.t.position([]byte{tagReleased}) <
 // SetPending adds or updates a pending entry and reports whether it is new. The group must exist,
 // and so must the consumer unless the entry is released.
 func (s *Stream) SetPending(group []byte, p PendingEntry) (added bool) {
+	recordPending(s, group, p)
 	var b, owner, former, v keyBuffer
 	key := p.ID.encode(b.scope(tagPending, group))
 	value := append(appendInt(appendInt(v[:0], p.DeliveryTime), p.DeliveryCount), p.Consumer...)
@@ -285,6 +291,9 @@ func (s *Stream) DeletePending(group []byte, id StreamID) bool {
 	var b, owner keyBuffer
 	position, value, found := s.t.find(id.encode(b.scope(tagPending, group)))
 	if found {
+		if s.t.edit.recording {
+			s.t.record(effects.XAck, group, idArg(id))
+		}
 		owned := pendingOf(id, value).indexKey(&owner, group)
 		s.t.splice(position, position+1, nil)
 		s.t.delete(owned)

@@ -3,6 +3,8 @@ package collection
 import (
 	"slices"
 	"sort"
+
+	"github.com/holdfast/holdfast/internal/redis/effects"
 )
 
 // maxChildren is the maximum fan-out of a node.
@@ -160,6 +162,9 @@ func (s *subtree) overfull() bool {
 // rebalanceRoot adjusts the tree's height. Whether the result is a single block depends only on the
 // contents.
 func (t *tree) rebalanceRoot() {
+	if t.root.n == 0 {
+		t.stopRecording() // a replica would delete the key, and with it the TTL
+	}
 	for t.root.overfull() && !t.flat() {
 		t.growRoot()
 	}
@@ -429,7 +434,11 @@ func (t *tree) expire(now int64) {
 	}
 	t.prune(func(s *summary) bool { return s.hasExpired(now) }, func(elem []byte) bool {
 		expireTime := t.kind.expireTime(elem)
-		return expireTime != 0 && expireTime <= now
+		expired := expireTime != 0 && expireTime <= now
+		if expired {
+			t.record(effects.HDel, t.kind.name(elem))
+		}
+		return expired
 	})
 }
 

@@ -251,7 +251,7 @@ func deleteSome(rnd *rand.Rand, l *List, model []string, from int) []string {
 	}
 	rest := slices.DeleteFunc(slices.Clone(model[from:]), some)
 	n = 0
-	l.DeleteFunc(from, func(item []byte) (remove, more bool) { return some(string(item)), n < limit })
+	l.deleteFunc(from, func(item []byte) (remove, more bool) { return some(string(item)), n < limit })
 	return append(model[:from], rest...)
 }
 

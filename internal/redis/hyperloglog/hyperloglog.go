@@ -82,13 +82,42 @@ func (s *Sketch) Dense() bool { return s.data[encodingAt] == dense }
 
 // Add adds an element and reports whether a register changed.
 func (s *Sketch) Add(element []byte) (changed bool, err error) {
-	h := hash(element)
-	rank := bits.TrailingZeros64(h>>indexBits|1<<(64-indexBits)) + 1
-	_, changed, err = s.raise(int(h%count), uint8(rank), start)
+	index, rank := locate(element)
+	_, changed, err = s.raise(index, rank, start)
 	if changed {
 		s.data[staleAt] |= stale
 	}
 	return changed, err
+}
+
+// locate returns the register that an element selects, and the element's rank.
+func locate(element []byte) (index int, rank uint8) {
+	h := hash(element)
+	return int(h % count), uint8(bits.TrailingZeros64(h>>indexBits|1<<(64-indexBits)) + 1)
+}
+
+// Editor gives access to an encoded sketch that is stored elsewhere.
+type Editor interface {
+	// Bytes returns the current contents.
+	Bytes() []byte
+	// Write overwrites the contents at the given offset with b.
+	Write(offset int, b []byte)
+}
+
+// AddDense is like Sketch.Add for a dense sketch, but writes only the bytes that change.
+func AddDense(sketch Editor, element []byte) {
+	index, rank := locate(element)
+	data := sketch.Bytes()
+	if registerAt(data[headerSize:], index) >= rank {
+		return
+	}
+	const registers, size = 4, 4 * registerBits / 8 // the smallest group that fills whole bytes
+	at, flags := headerSize+index/registers*size, data[staleAt]
+	group := [size]byte(data[at:])
+	setRegister(group[:], index%registers, rank)
+	if sketch.Write(at, group[:]); flags&stale == 0 {
+		sketch.Write(staleAt, []byte{flags | stale})
+	}
 }
 
 // Merge merges u into the sketch. The sketch itself must already have been added to u.

@@ -1,237 +1,93 @@
-// Package streamsync expresses streams, and the differences between their versions, as commands
-// that Redis 7.0 accepts, except that entries released by XNACK require Redis 8.8. The commands do
-// not reproduce the seen and active times of consumers.
+// Package streamsync expresses a stream as commands that Redis 7.0 accepts, except that entries
+// released by XNACK require Redis 8.8. The commands do not reproduce the seen and active times of
+// consumers.
 package streamsync
 
 import (
-	"bytes"
 	"slices"
-	"strconv"
 
 	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/effects"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 )
 
 // Emit receives one command. It must not retain args.
 type Emit func(name string, args ...[]byte)
 
-// maxIDs is the maximum number of IDs in one command.
-const maxIDs = 256
-
 // Create emits commands that create s at key, which must not exist. Each command has at most one
 // entry, unless only Replace can reproduce the stream.
 func Create(emit Emit, key []byte, s collection.Stream) {
-	u := update{command: emit, key: key, before: collection.StreamOf(collection.Body{}, 0), after: s}
-	if !u.plan() {
-		Replace(emit, key, s)
+	missing, state := missingEntries(&s), s.State()
+	if state.LastID.Less(state.MaxDeletedID) || len(missing) > 0 && (missing[0].IsZero() || state.LastID.Less(missing[len(missing)-1])) {
+		Replace(emit, key, s) // XADD or XSETID would fail
 		return
 	}
-	emit("XGROUP", []byte("CREATE"), key, nil, number(0), []byte("MKSTREAM")) // creates an empty stream
-	emit("XGROUP", []byte("DESTROY"), key, nil)
-	u.run()
+	w := effects.Writer{Emit: func(op effects.Op, args [][]byte) { emit(op.String(), args...) }}
+	w.Write(effects.XGroupCreate, key, nil, []byte("0"), []byte("MKSTREAM")) // creates an empty stream
+	w.Write(effects.XGroupDestroy, key, nil)
+	// XCLAIM ignores an ID that has no entry, so a missing entry has a placeholder while it is claimed.
+	addEntries(&w, key, &s, missing)
+	addGroups(&w, key, &s)
+	for _, id := range missing {
+		if s.Len() > 0 && s.FirstID().Less(id) {
+			w.Write(effects.XDel, key, id.Append(nil))
+		}
+	}
+	if len(missing) > 0 { // unlike XDEL, this does not affect the greatest deleted ID
+		w.Write(effects.XTrim, key, []byte("MAXLEN"), effects.Number(s.Len()))
+	}
+	w.Write(effects.XSetID, key, state.LastID.Append(nil), []byte("ENTRIESADDED"), effects.Number(state.EntriesAdded),
+		[]byte("MAXDELETEDID"), state.MaxDeletedID.Append(nil))
+	for g := range s.Groups() { // after XSETID, because Redis 8 caps entries-read at entries-added
+		w.Write(effects.XGroupSetID, key, g.Name, g.LastID.Append(nil), []byte("ENTRIESREAD"), effects.Number(g.EntriesRead))
+	}
+	w.Flush()
 }
 
 // Replace emits a single command that overwrites key with s and clears its TTL.
 func Replace(emit Emit, key []byte, s collection.Stream) {
-	emit("RESTORE", key, number(0), rdb.StreamPayload(&s, 0), []byte("REPLACE"))
+	emit("RESTORE", key, []byte("0"), rdb.StreamPayload(&s, 0), []byte("REPLACE"))
 }
 
-// Update emits commands that turn the stream at key from before into after; see
-// collection.StreamChanges for the requirements and the cost. If no such commands exist, Update
-// emits nothing and returns false.
-func Update(emit Emit, key []byte, before, after collection.Stream) (ok bool) {
-	u := update{command: emit, key: key, before: before, after: after}
-	if ok = u.plan(); ok {
-		u.run()
-	}
-	return ok
-}
-
-func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
-
-// update translates the difference between two versions of a stream into Redis 7.0 commands.
-type update struct {
-	command       Emit
-	key           []byte
-	before, after collection.Stream
-	diff          collection.StreamDiff
-	// transient lists, in order, the pending entries whose stream entries were both added and
-	// removed between the two versions. The replica gets a placeholder for each while it is
-	// claimed.
-	transient []collection.StreamID
-	state     collection.StreamState // of the replica, after the entries have been added and removed
-}
-
-func (u *update) run() {
-	// XCLAIM ignores an ID that has no entry, so entries are added first and removed last.
-	u.addEntries()
-	u.addConsumers()
-	u.claim()
-	u.acknowledge()
-	u.removeConsumers()
-	u.removeEntries()
-	u.setIDs()
-}
-
-// plan reports whether commands can produce the new version from the old one.
-func (u *update) plan() (ok bool) {
-	if u.diff, ok = collection.StreamChanges(&u.before, &u.after); !ok || !u.planTransient() {
-		return false
-	}
-	u.state = u.before.State()
-	u.state.EntriesAdded += int64(u.diff.Added + len(u.transient))
-	if u.diff.Added > 0 {
-		u.state.LastID = u.after.IDAt(u.after.Len() - 1)
-	}
-	for _, id := range u.transient {
-		u.state.LastID = later(u.state.LastID, id)
-		if u.after.Len() == 0 || id.Less(u.after.FirstID()) {
-			u.diff.Trimmed = true
-		} else {
-			u.diff.Deleted = append(u.diff.Deleted, id)
-		}
-	}
-	for _, id := range u.diff.Deleted {
-		u.state.MaxDeletedID = later(u.state.MaxDeletedID, id)
-	}
-	// XSETID cannot move the last ID below a deleted ID. In Redis, it cannot reset the greatest
-	// deleted ID either. The resulting difference is tolerated if this update's own XDEL commands
-	// caused it. Otherwise, each trim with ACKED that skips an entry would resend the whole stream.
-	want := u.after.State()
-	return u.state == want || !want.LastID.Less(later(u.state.MaxDeletedID, want.MaxDeletedID)) &&
-		(u.before.State().MaxDeletedID.IsZero() || !want.MaxDeletedID.IsZero())
-}
-
-// planTransient sets u.transient. It returns false if a pending entry cannot be claimed, because
-// the replica neither has its entry nor can add one.
-func (u *update) planTransient() bool {
-	for _, p := range u.diff.Pending {
-		id := p.Item.ID
-		if u.before.State().LastID.Less(id) {
-			if _, found := u.after.Search(id); !found {
-				u.transient = append(u.transient, id)
+// missingEntries returns, in order, the IDs that are pending although their entries were removed.
+func missingEntries(s *collection.Stream) (ids []collection.StreamID) {
+	for g := range s.Groups() {
+		for p := range s.PendingFrom(g.Name, collection.StreamID{}) {
+			if _, found := s.Search(p.ID); !found {
+				ids = append(ids, p.ID)
 			}
-		} else if _, found := u.before.Search(id); !found {
-			return false
 		}
 	}
-	slices.SortFunc(u.transient, collection.StreamID.Compare)
-	u.transient = slices.Compact(u.transient)
-	return true
+	slices.SortFunc(ids, collection.StreamID.Compare)
+	return slices.Compact(ids)
 }
 
-func later(a, b collection.StreamID) collection.StreamID {
-	if a.Less(b) {
-		return b
-	}
-	return a
-}
-
-func (u *update) addEntries() {
-	transient := u.transient
-	addPlaceholder := func() {
-		u.command("XADD", u.key, transient[0].Append(nil), nil, nil)
-		transient = transient[1:]
-	}
+func addEntries(w *effects.Writer, key []byte, s *collection.Stream, missing []collection.StreamID) {
 	var args [][]byte
-	for e := range u.after.From(u.after.Len() - u.diff.Added) {
-		for len(transient) > 0 && transient[0].Less(e.ID) {
-			addPlaceholder()
+	for e := range s.From(0) {
+		for ; len(missing) > 0 && missing[0].Less(e.ID); missing = missing[1:] {
+			w.Write(effects.XAdd, key, missing[0].Append(nil), nil, nil)
 		}
-		args = append(args[:0], u.key, e.ID.Append(nil))
+		args = append(args[:0], e.ID.Append(nil))
 		for name, value := range e.Fields() {
 			args = append(args, name, value)
 		}
-		u.command("XADD", args...)
+		w.Write(effects.XAdd, key, args...)
 	}
-	for len(transient) > 0 {
-		addPlaceholder()
+	for _, id := range missing {
+		w.Write(effects.XAdd, key, id.Append(nil), nil, nil)
 	}
 }
 
-// addConsumers creates the new groups and consumers.
-func (u *update) addConsumers() {
-	for _, g := range u.diff.Groups {
-		if _, existed := u.before.Group(g.Name); !existed {
-			u.command("XGROUP", []byte("CREATE"), u.key, g.Name, number(0))
+func addGroups(w *effects.Writer, key []byte, s *collection.Stream) {
+	for g := range s.Groups() {
+		w.Write(effects.XGroupCreate, key, g.Name, []byte("0"))
+		for c := range s.Consumers(g.Name) {
+			w.Write(effects.XGroupCreateConsumer, key, g.Name, c.Name)
 		}
-	}
-	for _, c := range u.diff.Consumers {
-		u.command("XGROUP", []byte("CREATECONSUMER"), u.key, c.Group, c.Item)
-	}
-}
-
-// leading returns how many items at the start of a list belong in one command with the first.
-func leading[T any](items []collection.InGroup[T], alike func(a, b T) bool) int {
-	n := 1
-	for n < min(len(items), maxIDs) && bytes.Equal(items[n].Group, items[0].Group) && alike(items[0].Item, items[n].Item) {
-		n++
-	}
-	return n
-}
-
-func (u *update) claim() {
-	for rest := u.diff.Pending; len(rest) > 0; {
-		p, n := rest[0].Item, leading(rest, func(a, b collection.PendingEntry) bool {
-			return bytes.Equal(a.Consumer, b.Consumer) && a.DeliveryTime == b.DeliveryTime && a.DeliveryCount == b.DeliveryCount
-		})
-		ids, count := make([][]byte, n), [][]byte{[]byte("RETRYCOUNT"), number(p.DeliveryCount), []byte("FORCE")}
-		for i := range ids {
-			ids[i] = rest[i].Item.ID.Append(nil)
+		for p := range s.PendingFrom(g.Name, collection.StreamID{}) {
+			op, args := p.Command(g.Name)
+			w.Write(op, key, args...)
 		}
-		if p.IsReleased() {
-			u.command("XNACK", slices.Concat([][]byte{u.key, rest[0].Group, []byte("FAIL"), []byte("IDS"), number(int64(n))}, ids, count)...)
-		} else {
-			u.command("XCLAIM", slices.Concat([][]byte{u.key, rest[0].Group, p.Consumer, number(0)}, ids,
-				[][]byte{[]byte("TIME"), number(p.DeliveryTime)}, count, [][]byte{[]byte("JUSTID")})...)
-		}
-		rest = rest[n:]
-	}
-}
-
-func (u *update) acknowledge() {
-	for rest := u.diff.Acknowledged; len(rest) > 0; {
-		n := leading(rest, func(_, _ collection.StreamID) bool { return true })
-		args := [][]byte{u.key, rest[0].Group}
-		for _, id := range rest[:n] {
-			args = append(args, id.Item.Append(nil))
-		}
-		u.command("XACK", args...)
-		rest = rest[n:]
-	}
-}
-
-// removeConsumers removes consumers and groups, along with their pending entries.
-func (u *update) removeConsumers() {
-	for _, c := range u.diff.RemovedConsumers {
-		u.command("XGROUP", []byte("DELCONSUMER"), u.key, c.Group, c.Item)
-	}
-	for _, name := range u.diff.RemovedGroups {
-		u.command("XGROUP", []byte("DESTROY"), u.key, name)
-	}
-}
-
-func (u *update) removeEntries() {
-	for ids := range slices.Chunk(u.diff.Deleted, maxIDs) {
-		args := [][]byte{u.key}
-		for _, id := range ids {
-			args = append(args, id.Append(nil))
-		}
-		u.command("XDEL", args...)
-	}
-	if u.diff.Trimmed {
-		u.command("XTRIM", u.key, []byte("MAXLEN"), number(int64(u.after.Len())))
-	}
-}
-
-// setIDs sets the state of the stream and then of its groups. The order matters because Redis 8
-// caps a group's entries-read at the stream's entries-added.
-func (u *update) setIDs() {
-	if want := u.after.State(); u.state != want {
-		u.command("XSETID", u.key, want.LastID.Append(nil), []byte("ENTRIESADDED"), number(want.EntriesAdded),
-			[]byte("MAXDELETEDID"), want.MaxDeletedID.Append(nil))
-	}
-	for _, g := range u.diff.Groups {
-		u.command("XGROUP", []byte("SETID"), u.key, g.Name, g.LastID.Append(nil), []byte("ENTRIESREAD"), number(g.EntriesRead))
 	}
 }
