@@ -37,7 +37,7 @@ type Field struct {
 // HashOf returns a handle to the hash stored in b.
 func HashOf(b Body, seed uint64) (h Hash) {
 	h.t = open(b, fields, seed)
-	h.t.linear = h.Small()
+	h.t.linear, h.t.noTTLs = h.Small(), !b.HasTTLs
 	return h
 }
 
@@ -165,6 +165,7 @@ func (h *Hash) Scan(cursor uint64, count int, fn func(f Field)) uint64 {
 func (h *Hash) Set(f Field) (added bool) {
 	i, old := h.find(f.Name)
 	h.recordSet(&f, old)
+	h.t.noTTLs = h.t.noTTLs && f.ExpireTime == 0
 	var head [24]byte
 	e := element{appendFieldHeader(head[:0], &f), f.Name, f.Value}
 	if h.t.linear && !h.staysSmall(old, &e) {

@@ -95,6 +95,7 @@ func (l *loader) addRef(data []byte, remove bool) {
 
 func (l *loader) addField(f *Field) {
 	var head [24]byte
+	l.t.noTTLs = l.t.noTTLs && f.ExpireTime == 0
 	l.add(appendFieldHeader(head[:0], f), f.Name, f.Value)
 }
 

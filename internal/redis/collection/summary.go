@@ -67,7 +67,7 @@ func (t *tree) summarize(block []byte, n int) summary {
 }
 
 func (t *tree) earliest(block []byte) (expiry int64) {
-	if t.kind != fields {
+	if t.kind != fields || t.noTTLs {
 		return 0
 	}
 	for rest := block; len(rest) > 0; {

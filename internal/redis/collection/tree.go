@@ -23,6 +23,7 @@ type tree struct {
 	// linear is set for a hash that has been small since the handle was opened. It is never set
 	// again, so a handle sorts the fields at most once.
 	linear bool
+	noTTLs bool // the hash has had no field with a TTL since the handle was opened
 }
 
 // subtree is either a block or an inner node. Modifying a subtree sets its power field to 0, which
@@ -110,7 +111,10 @@ func (t *tree) writable(s *subtree) *node {
 }
 
 func (t *tree) changeBlock(s *subtree, from, to int, e *element) {
-	a := skip(s.block, from)
+	a := len(s.block)
+	if from < s.n {
+		a = skip(s.block, from)
+	}
 	b := a + skip(s.block[a:], to-from)
 	n, added := s.n-(to-from), 0
 	if e != nil {
