@@ -97,10 +97,13 @@ func TestLoadCountsCommands(t *testing.T) {
 	client := testkit.MustDial(t, addr)
 	for _, name := range commandNames() {
 		mustHost(t, func(h *host) {
-			j := &job{Workload: page.Workload{Command: name, Connections: 3, Pipeline: 4}, Keys: 25}
+			j := &job{Workload: page.Workload{Command: name, Connections: 3, Pipeline: 4}, Keys: 24}
 			client.MustDo(t, "FLUSHALL")
-			j.fill(h, client)
+			j.fill(h, addr)
 			keys := client.MustDo(t, "DBSIZE").Int()
+			if members := client.MustDo(t, "ZCARD", "index").Int(); name != "XADD" && max(keys, members) != int64(j.Keys) {
+				t.Errorf("%s: filled %d keys and %d members, want %d", name, keys, members, j.Keys)
+			}
 			client.MustDo(t, "CONFIG", "RESETSTAT")
 			_, commands, err := newLoad(h, addr, command(name, j.Keys), j).run(20*time.Millisecond, 0)
 			stats := info(h, client, "commandstats")["cmdstat_"+strings.ToLower(name)]

@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -64,14 +63,14 @@ func (d *delayLine) attach(h *host, self netip.Addr) error {
 	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, device); err != nil {
 		return fmt.Errorf("create a TUN device: %w", err)
 	}
-	script := fmt.Sprintf("link set delay mtu %d up\n", maxPacket)
+	script := fmt.Appendf(nil, "link set delay mtu %d up\n", maxPacket)
 	for _, addr := range d.addrs {
 		if addr != self {
-			script += fmt.Sprintf("route add %v dev delay src %v\n", addr, self)
+			script = fmt.Appendf(script, "route add %v dev delay src %v\n", addr, self)
 		}
 	}
 	cmd := exec.CommandContext(h.Context(), "ip", "-batch", "-")
-	cmd.Stdin, cmd.Stderr = strings.NewReader(script), h.out
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(script), h.out
 	return cmd.Run()
 }
 

@@ -35,12 +35,12 @@ const (
 type load struct {
 	epoll    int
 	conns    []conn
-	idle     []int  // the connections that have no pipeline in flight
-	request  []byte // one pipeline
-	slots    []int  // offsets of randomKey in request
-	keys     int
-	commands int // per pipeline, excluding WAIT
-	replies  int // per pipeline
+	idle     []int      // the connections that have no pipeline in flight
+	request  []byte     // one pipeline
+	slots    []int      // offsets of randomKey in request
+	nextKey  func() int // returns the number for the next slot
+	commands int        // per pipeline, excluding WAIT
+	replies  int        // per pipeline
 	random   *rand.Rand
 	buf      []byte
 	events   []unix.EpollEvent
@@ -56,13 +56,14 @@ type conn struct {
 }
 
 // newLoad connects to addr until h is closed. Each pipeline repeats command, and ends with a WAIT
-// for one replica if wait is set.
+// for one replica if the job's system requires it.
 func newLoad(h *host, addr string, command []string, j *job) *load {
 	l := &load{
-		request: bytes.Repeat(testkit.AppendCommand(nil, command...), j.Pipeline), keys: j.Keys, commands: j.Pipeline, replies: j.Pipeline,
+		request: bytes.Repeat(testkit.AppendCommand(nil, command...), j.Pipeline), commands: j.Pipeline, replies: j.Pipeline,
 		random: rand.New(rand.NewPCG(1, 1)), //nolint:gosec // every system receives the same requests
 		buf:    make([]byte, readBytes), events: make([]unix.EpollEvent, j.Connections), hist: hdrhistogram.New(1, time.Hour.Microseconds(), 3),
 	}
+	l.nextKey = func() int { return l.random.IntN(j.Keys) }
 	for i := range l.request {
 		if bytes.HasPrefix(l.request[i:], []byte(randomKey)) {
 			l.slots = append(l.slots, i)
@@ -130,7 +131,7 @@ func (l *load) send(due time.Duration) error {
 	c := &l.conns[l.idle[0]]
 	c.due, l.idle = due, l.idle[1:]
 	for _, at := range l.slots {
-		for i, n := len(randomKey)-1, l.random.IntN(l.keys); i >= 0; i, n = i-1, n/10 {
+		for i, n := len(randomKey)-1, l.nextKey(); i >= 0; i, n = i-1, n/10 {
 			l.request[at+i] = '0' + byte(n%10)
 		}
 	}

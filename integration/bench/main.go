@@ -50,7 +50,7 @@ func sections() []section {
 		{"sessions", 100 * time.Second, 0, measureSessions},
 		{"growth", 0, 0, measureGrowth},
 		{"memory", 0, 0, measureMemory},
-		{"failover", 0, 5, measureFailover},
+		{"failover", 0, 3, measureFailover},
 		{"partition", 10 * time.Second, 0, measurePartition},
 	}
 }
@@ -130,7 +130,7 @@ func (o *options) flags() *flag.FlagSet {
 	flags.Func("args", "space-separated extra flags for the Holdfast nodes", func(s string) error { o.args = strings.Fields(s); return nil })
 	flags.DurationVar(&o.duration, "duration", 0, "duration of each measurement (default 10s, or 100s for sessions)")
 	flags.DurationVar(&o.warmup, "warmup", 0, "duration of the load before each measurement (default: a fifth of -duration)")
-	flags.IntVar(&o.rounds, "rounds", 0, "number of measurements per system (default 3, or 1 for network and 5 for failover)")
+	flags.IntVar(&o.rounds, "rounds", 0, "number of measurements per system (default 3, or 1 for network)")
 	flags.Float64Var(&o.scale, "scale", 1, "factor for the size of the data, for a trial run")
 	flags.BoolVar(&o.save, "save", false, "save the results in docs/benchmarks and regenerate the tables and charts")
 	for name, valid := range map[string][]string{

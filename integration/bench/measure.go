@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -64,7 +63,7 @@ func (j *job) run(h *host) {
 	if network != nil {
 		trip = roundTrip(h, network.Host((r.master+1)%nodes), addr)
 	}
-	j.fill(h, master)
+	j.fill(h, addr)
 	settle()
 	unix.Sync() // finishes writing the data, and deleting that of the previous measurement
 	syncs := info(h, master, "stats")["sync_full"]
@@ -92,20 +91,21 @@ func (j *job) run(h *host) {
 }
 
 // fill writes every key once, so that reads never miss and the dataset has its final size.
-func (j *job) fill(h *host, master *testkit.Client) {
-	const batchSize = 2000
-	template := command(strings.Replace(j.Command, "GET", "SET", 1), j.Keys)
-	for first := 0; first < j.Keys; first += batchSize {
-		var batch [][]string
-		for i := first; i < min(first+batchSize, j.Keys); i++ {
-			args, number := slices.Clone(template), fmt.Sprintf("%0*d", len(randomKey), i)
-			for k := range args {
-				args[k] = strings.Replace(args[k], randomKey, number, 1)
-			}
-			batch = append(batch, args)
+func (j *job) fill(h *host, addr string) {
+	h.must(withHost(h.out, func(h *host) {
+		filler := &job{Workload: page.Workload{Connections: 8, Pipeline: 64}}
+		l := newLoad(h, addr, command(strings.Replace(j.Command, "GET", "SET", 1), j.Keys), filler)
+		perCommand, used := len(l.slots)/filler.Pipeline, -1
+		l.nextKey = func() int {
+			used++
+			return used / perCommand % j.Keys
 		}
-		h.must(send(master, batch))
-	}
+		for written := int64(0); written < int64(j.Keys); {
+			_, n, err := l.run(20*time.Millisecond, 0)
+			h.must(err)
+			written += n
+		}
+	}))
 }
 
 // redisBenchmark has redis-benchmark send the given number of commands. It returns the throughput,

@@ -68,7 +68,7 @@ type dataset struct {
 // measureMemory loads each dataset into a new server of each kind.
 func measureMemory(o options) (r page.Results, err error) {
 	types := map[string]string{"SET": "strings", "HSET": "hashes", "XADD": "stream entries"}
-	for _, size := range []int{100, 250, 500, 1000, 2500, 5000, 10_000, 20_000, 50_000, 100_000} {
+	for _, size := range []int{100, 250, 1000, 2500, 5000, 10_000, 20_000, 50_000, 100_000} {
 		for _, command := range []string{"SET", "HSET", "XADD"} {
 			if !o.selected("commands", command) || command == "XADD" && size != 100 && size != 1000 {
 				continue

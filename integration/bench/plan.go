@@ -127,7 +127,7 @@ func measureLatency(o options) (r page.Results, err error) {
 func measureNetwork(o options) (r page.Results, err error) {
 	p := plan{options: o}
 	for _, delay := range []int64{500, 2000} {
-		for _, shape := range [][2]int{{1, 1}, {1, 16}, {page.Connections, 1}, {page.Connections, 16}} {
+		for _, shape := range [][2]int{{1, 1}, {page.Connections, 1}, {page.Connections, 16}} {
 			p.add(page.Workload{Command: "SET", Connections: shape[0], Pipeline: shape[1], Delay: delay}, holdfast, durable, redis)
 			p.add(page.Workload{Command: "GET", Connections: shape[0], Pipeline: shape[1], Delay: delay}, holdfast, leased, redis)
 		}

@@ -7,25 +7,26 @@ import (
 	"strings"
 )
 
-// comparison returns a table of the given systems, for the workloads that the last one has. If that
-// one was not measured, the table has all of Holdfast's workloads.
+// comparison returns a table with a column for each of the given systems that has results.
 func comparison(corner string, loads []Load, systems []string, figure func(Load) string) *grid {
-	last := filter(loads, func(l Load) bool { return l.System == systems[len(systems)-1] })
 	g := &grid{corner: corner}
 	for _, system := range systems {
-		for _, l := range loads {
-			if l.System == system && (len(last) == 0 || lookup(last, last[0].System, l.Workload).System != "") {
-				g.set(l.String(), system, figure(l))
-			}
+		for _, l := range filter(loads, func(l Load) bool { return l.System == system }) {
+			g.set(l.String(), system, figure(l))
 		}
 	}
 	return g
 }
 
+// sharedWith returns the results for the workloads with which a system was measured.
+func sharedWith(system string, loads []Load) []Load {
+	return filter(loads, func(l Load) bool { return lookup(loads, system, l.Workload).System != "" })
+}
+
 // addRatios adds a column with the throughput of one system divided by that of another.
 func (g *grid) addRatios(column string, loads []Load, system, other string) {
 	for _, l := range loads {
-		if base := lookup(loads, other, l.Workload).PerSecond(); l.System == system && base > 0 && slices.Contains(g.rows, l.String()) {
+		if base := lookup(loads, other, l.Workload).PerSecond(); l.System == system && base > 0 {
 			g.set(l.String(), column, fmt.Sprintf("**%.2f**", ratio(l.PerSecond(), base)))
 		}
 	}
@@ -59,12 +60,12 @@ func (r Results) throughput(o output, run Run) {
 		return micros(l, masterCPU) + ", " + millis(l.of(p99).median) + " ms"
 	}).String()
 
-	g = comparison(corner, loads, []string{Holdfast + Before, Holdfast, redis + Durable}, thousands)
+	g = comparison(corner, sharedWith(redis+Durable, loads), []string{Holdfast + Before, Holdfast, redis + Durable}, thousands)
 	g.addRatios("before × Redis", loads, Holdfast+Before, redis+Durable)
 	g.addRatios("× Redis", loads, Holdfast, redis+Durable)
 	o.tables["durability"] = g.String()
 
-	g = comparison(corner+", master's CPU time", loads, []string{Holdfast, Holdfast + WithStandby}, func(l Load) string {
+	g = comparison(corner+", master's CPU time", sharedWith(Holdfast+WithStandby, loads), []string{Holdfast, Holdfast + WithStandby}, func(l Load) string {
 		return thousands(l) + ", " + micros(l, masterCPU)
 	})
 	g.addRatios("ratio", loads, Holdfast+WithStandby, Holdfast)
