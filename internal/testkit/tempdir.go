@@ -10,7 +10,7 @@ import (
 // elections.
 func MemoryDir(tb testing.TB) string {
 	tb.Helper()
-	const memory, minFree = "/dev/shm", 3 << 30 // a node preallocates 161 MiB, and many start at once
+	const memory, minFree = "/dev/shm", 3 << 30 // a node reserves more than 100 MiB, and many start at once
 	if tmpfsFree(memory) < minFree {
 		return tb.TempDir()
 	}

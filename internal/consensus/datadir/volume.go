@@ -36,10 +36,7 @@ const (
 	trailShare     = 32
 	thresholdShare = 8
 
-	// segmentBytes is the default log segment size, half of raft-wal's default. The first segment
-	// of a new log is slow to write because it is not preallocated (see walfs). A smaller segment
-	// shortens that phase and reduces the space taken by the preallocated segment.
-	segmentBytes = 32 << 20
+	segmentBytes = 32 << 20 // the default size of a log segment
 	minSegment   = 4 << 20
 	minThreshold = 64 << 20 // holds two entries of the default maximum size
 )

@@ -20,7 +20,7 @@ const (
 )
 
 // leftovers holds glob patterns for the temporary files that a killed process can leave behind,
-// other than unfinished snapshots. Package walfs removes its own preallocated segment.
+// other than unfinished snapshots.
 var leftovers = []string{
 	"*" + UnfinishedSuffix, // temporary copies of the bbolt and stable files
 	snapshotDir + "/*/*" + UnfinishedSuffix,

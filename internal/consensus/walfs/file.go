@@ -15,6 +15,9 @@ import (
 const (
 	block       = 4096 // direct I/O alignment; no disk has larger sectors
 	bufferBytes = 1 << 20
+	// padBytes is the minimum length of a write that reaches new blocks. A longer one would delay
+	// its append noticeably, and a shorter one would make more syncs store metadata.
+	padBytes = 128 << 10
 
 	maxDeclined = 16 // a file stops using asynchronous I/O after this many declined writes in a row
 )
@@ -26,17 +29,18 @@ type file struct {
 	w      *os.File
 	direct bool // w bypasses the page cache
 
+	size     int64  // length of the file when it was opened
+	padded   int64  // end of the last padded write
 	end      int64  // the file contains only zeros from this offset on
 	buf      []byte // page-aligned write buffer
 	tailAt   int64  // file offset of the block cached at the start of buf; -1 if none
-	readyAt  int64  // the next segment is preallocated once the data reaches this offset
 	declined int    // consecutive writes that could not be asynchronous
 	unsynced bool   // the directory entry has not been synced yet
 }
 
 // findEnd sets f.end just past the last nonzero byte, where raft-wal will continue writing.
 func (f *file) findEnd() error {
-	for f.end > 0 {
+	for f.end = f.size; f.end > 0; {
 		n := min(f.end, bufferBytes)
 		if _, err := f.r.ReadAt(f.buf[:n], f.end-n); err != nil && !errors.Is(err, io.EOF) {
 			return err
@@ -63,11 +67,11 @@ func Written(b []byte) int {
 // ReadAt implements io.ReaderAt.
 func (f *file) ReadAt(p []byte, at int64) (int, error) { return f.r.ReadAt(p, at) }
 
-// WriteAt implements io.WriterAt. It may pad the last block with zeros.
+// WriteAt implements io.WriterAt. It may also write the zeros that follow the range.
 func (f *file) WriteAt(p []byte, at int64) (int, error) {
 	if !f.direct {
 		n, err := f.w.WriteAt(p, at)
-		f.wrote(at + int64(n))
+		f.end = max(f.end, at+int64(n))
 		return n, err
 	}
 	done := 0
@@ -90,6 +94,10 @@ func (f *file) writeBlocks(p []byte, at int64) (int, error) {
 	n := min(len(p), len(f.buf)-before)
 	end := at + int64(n)
 	last := (end + block - 1) / block * block // end of the last block
+	if last > f.padded {
+		last = max(last, min(first+padBytes, f.size/block*block))
+		f.padded = last
+	}
 	if err := f.load(first, before); err != nil {
 		return 0, err
 	}
@@ -101,7 +109,7 @@ func (f *file) writeBlocks(p []byte, at int64) (int, error) {
 		return 0, err
 	}
 	f.keepTail(first, end)
-	f.wrote(end)
+	f.end = max(f.end, end)
 	return n, nil
 }
 
@@ -132,7 +140,7 @@ func (f *file) load(first int64, n int) error {
 	return f.read(f.buf[:n], first)
 }
 
-// loadRest fills the rest of the last block with the file contents that follow the written range.
+// loadRest fills the rest of the blocks up to last with the file contents that follow the written range.
 func (f *file) loadRest(first, end, last int64) error {
 	rest := f.buf[end-first : last-first]
 	if end < f.end {
@@ -160,14 +168,6 @@ func (f *file) keepTail(first, end int64) {
 	}
 	f.tailAt = end - end%block
 	copy(f.buf[:block], f.buf[f.tailAt-first:])
-}
-
-func (f *file) wrote(end int64) {
-	f.end = max(f.end, end)
-	if f.readyAt > 0 && f.end >= f.readyAt {
-		f.dir.prepare(f.readyAt * 4)
-		f.readyAt = 0
-	}
 }
 
 // Sync syncs the file's contents and, if necessary, its directory entry.

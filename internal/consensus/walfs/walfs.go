@@ -2,12 +2,12 @@
 // one write and one disk flush.
 //
 // Segments are written with direct I/O; the page cache would not help, because package raftlog
-// caches the newest entries. While one segment fills up, the next is preallocated as a synced,
-// zero-filled file. Later writes change neither its size nor its extents, so fdatasync has no
-// metadata to write.
+// caches the newest entries. A segment's space is reserved when it is created, but the first write
+// to a block still changes the file's extents, which the next sync must store. A small append that
+// reaches such a block is therefore padded with zeros, so that the following ones change no
+// metadata.
 //
-// Without direct I/O, or when no preallocated segment is ready, the package falls back to buffered
-// writes and new files, which is slower.
+// Without direct I/O, the package falls back to buffered writes, which are slower.
 package walfs
 
 import (
@@ -18,7 +18,6 @@ import (
 	"path/filepath"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/types"
@@ -27,13 +26,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
-const (
-	readyName = "next.ready" // the preallocated segment
-	fileMode  = 0o600
-
-	zeroBytes = 256 << 10 // preallocation writes this many zeros every zeroEvery
-	zeroEvery = 2 * time.Millisecond
-)
+const fileMode = 0o600
 
 // FS implements raft-wal's VFS for one directory. raft-wal calls the methods that modify the
 // directory from one goroutine at a time.
@@ -44,13 +37,10 @@ type FS struct {
 	buffered    bool        // direct I/O is unavailable
 	unavailable []string    // see Unavailable
 
-	mu        sync.Mutex
-	ready     uint64 // size of the preallocated segment; 0 if none
-	preparing bool   // a preallocation is in progress
-	closed    bool
-	removals  []string // queue of segment paths to remove
-	stop      chan struct{}
-	wg        sync.WaitGroup
+	mu       sync.Mutex
+	closed   bool
+	removals []string // queue of segment paths to remove
+	wg       sync.WaitGroup
 }
 
 // plain is raft-wal's default file system, used for listing and reading.
@@ -60,38 +50,23 @@ var _ types.VFS = (*FS)(nil)
 
 // New returns the file system for the segments in dir, which must exist.
 func New(dir string) (*FS, error) {
-	d := &FS{plain: fs.New(), path: dir, stop: make(chan struct{})}
-	if err := d.removeReady(); err != nil { // a leftover preallocated segment may be incomplete
-		return nil, err
-	}
+	d := &FS{plain: fs.New(), path: dir}
 	return d, d.probe()
 }
 
-func (d *FS) removeReady() error {
-	err := os.Remove(filepath.Join(d.path, readyName))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	return err
-}
-
-// Close cancels preallocation, removes the preallocated segment and finishes pending deletions. It
-// does not close open files and must be called only once.
+// Close finishes pending deletions. It does not close open files and must be called only once.
 func (d *FS) Close() error {
 	d.mu.Lock()
 	d.closed = true
 	d.mu.Unlock()
-	close(d.stop)
 	d.wg.Wait()
-	err := d.removeReady()
-	if d.disk != nil {
-		err = errors.Join(err, d.disk.Close())
+	if d.disk == nil {
+		return nil
 	}
-	return err
+	return d.disk.Close()
 }
 
-// Create creates a zero-filled segment of the given size, using the preallocated segment if its
-// size matches. The segment is durable after its first Sync.
+// Create creates a zero-filled segment of the given size, which is durable after its first Sync.
 func (d *FS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	if dir != d.path {
 		return nil, fmt.Errorf("create %s: not in %s", name, d.path)
@@ -100,37 +75,15 @@ func (d *FS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 		return nil, fmt.Errorf("create %s: size %d exceeds the maximum of %d bytes", name, size, math.MaxInt32)
 	}
 	path := filepath.Join(dir, name)
-	taken, err := d.takeReady(path, size)
-	if err != nil {
+	if err := allocate(path, int64(size)); err != nil {
 		return nil, err
 	}
-	if !taken {
-		if err := allocate(path, int64(size)); err != nil {
-			return nil, err
-		}
-	}
-	f, err := d.open(path, 0)
+	f, err := d.open(path, int64(size))
 	if err != nil {
 		return nil, err
 	}
 	f.unsynced = true
-	f.readyAt = int64(size) / 4
 	return f, nil
-}
-
-// takeReady renames the preallocated segment to path if it has the given size, and reports whether
-// it did so.
-func (d *FS) takeReady(path string, size uint64) (bool, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.ready != size || size == 0 {
-		return false, nil
-	}
-	d.ready = 0
-	if _, err := os.Lstat(path); !errors.Is(err, os.ErrNotExist) {
-		return false, fmt.Errorf("create %s: %w", filepath.Base(path), os.ErrExist)
-	}
-	return true, os.Rename(filepath.Join(d.path, readyName), path)
 }
 
 // allocate creates a zero-filled file, reserving disk space if the file system supports it.
@@ -161,7 +114,6 @@ func (d *FS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.readyAt = info.Size() / 4
 	return f, f.findEnd()
 }
 
@@ -198,7 +150,7 @@ func (d *FS) removeQueued() {
 	}
 }
 
-func (d *FS) open(path string, end int64) (*file, error) {
+func (d *FS) open(path string, size int64) (*file, error) {
 	r, err := os.Open(path) //nolint:gosec // a segment in the data directory
 	if err != nil {
 		return nil, err
@@ -207,7 +159,7 @@ func (d *FS) open(path string, end int64) (*file, error) {
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
-	f := &file{dir: d, r: r, w: w, direct: !d.buffered, end: end, tailAt: -1}
+	f := &file{dir: d, r: r, w: w, direct: !d.buffered, size: size, tailAt: -1}
 	if f.buf, err = alignedBuffer(bufferBytes); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
@@ -225,61 +177,4 @@ func (d *FS) openWriter(path string) (*os.File, error) {
 // alignedBuffer returns page-aligned memory, as direct I/O requires.
 func alignedBuffer(size int) ([]byte, error) {
 	return syscall.Mmap(-1, 0, size, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
-}
-
-// prepare preallocates a segment in the background, unless a segment of that size is ready or a
-// preallocation is in progress. A ready segment of a different size is replaced. Errors are
-// ignored, because Create works without a preallocated segment.
-func (d *FS) prepare(size int64) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.closed || d.preparing || d.ready == uint64(size) {
-		return
-	}
-	d.preparing, d.ready = true, 0
-	d.wg.Go(func() {
-		err := d.makeReady(size)
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.preparing = false
-		if err == nil {
-			d.ready = uint64(size)
-		}
-	})
-}
-
-var errStopped = errors.New("stopped")
-
-// makeReady writes a zero-filled file, throttled so that it does not delay appends.
-func (d *FS) makeReady(size int64) (err error) {
-	if err := d.removeReady(); err != nil {
-		return err
-	}
-	path := filepath.Join(d.path, readyName)
-	if err := allocate(path, size); err != nil {
-		return err
-	}
-	f, err := d.openWriter(path)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	zeros, err := alignedBuffer(zeroBytes)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, syscall.Munmap(zeros)) }()
-	tick := time.NewTicker(zeroEvery)
-	defer tick.Stop()
-	for at := int64(0); at < size; at += zeroBytes {
-		if _, err := f.WriteAt(zeros[:min(zeroBytes, size-at)], at); err != nil {
-			return err
-		}
-		select {
-		case <-tick.C:
-		case <-d.stop:
-			return errStopped
-		}
-	}
-	return f.Sync()
 }

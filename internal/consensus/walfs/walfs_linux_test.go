@@ -53,8 +53,6 @@ func TestReopenedSegmentIsWrittenAsynchronously(t *testing.T) {
 		after  = 4 * maxDeclined
 	)
 	d := newDirectory(t)
-	d.prepare(large)
-	d.wg.Wait()
 	w, err := d.Create(d.path, "1", large)
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/holdfast/holdfast/internal/sys/rawio"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 const size = 256 << 10 // segment size in these tests
@@ -82,12 +83,11 @@ func FuzzFileMatchesPlainFile(f *testing.F) {
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(noise) // never fails
 	f.Fuzz(func(t *testing.T, ops []byte) {
 		for _, mode := range []struct{ direct, async bool }{{true, true}, {true, false}, {false, true}} {
-			d := &FS{plain: fs.New(), path: t.TempDir(), stop: make(chan struct{})}
+			d := &FS{plain: fs.New(), path: t.TempDir()}
 			if mode.async {
 				d.disk = disk
 			}
 			g := create(t, d, "f")
-			t.Cleanup(d.wg.Wait)
 			g.direct = g.direct && mode.direct
 			if !g.direct {
 				w, err := os.OpenFile(g.w.Name(), os.O_WRONLY, 0)
@@ -190,104 +190,40 @@ func TestLargeWrite(t *testing.T) {
 	}
 }
 
-// Once a quarter of a segment is written, a zero-filled segment of the same size is preallocated,
-// and Create uses it.
-func TestNextSegmentIsPreallocated(t *testing.T) {
-	d := newDirectory(t)
-	f := create(t, d, "1")
-	for range 2 {
-		if _, err := f.WriteAt([]byte("x"), 10); err != nil {
+// Only the first of the small appends that share padBytes reaches new blocks, and padding never
+// extends the file.
+func TestAppendsArePadded(t *testing.T) {
+	f := create(t, newDirectory(t), "1")
+	if !f.direct {
+		testkit.Unavailable(t, "the file system does not support direct I/O")
+	}
+	p := bytes.Repeat([]byte("x"), 1000)
+	var ends []int64
+	for at := int64(0); at+int64(len(p)) <= size; at += int64(len(p)) {
+		if _, err := f.WriteAt(p, at); err != nil {
 			t.Fatal(err)
 		}
+		ends = append(ends, f.padded)
 	}
-	if d.wg.Wait(); d.ready != 0 {
-		t.Fatal("preallocated too early")
+	if got, want := slices.Compact(ends), []int64{padBytes, 2*padBytes - block, size}; !slices.Equal(got, want) {
+		t.Errorf("the padded writes ended at %v, want %v", got, want)
 	}
-	if _, err := f.WriteAt([]byte("x"), size/4); err != nil {
-		t.Fatal(err)
-	}
-	if d.wg.Wait(); d.ready != size {
-		t.Fatal("no segment was preallocated")
-	}
-	ready, err := os.Stat(filepath.Join(d.path, readyName))
-	if err != nil || ready.Size() != size {
-		t.Fatal(ready, err)
-	}
-	g := create(t, d, "2")
-	if info, err := g.r.Stat(); err != nil || !os.SameFile(info, ready) {
-		t.Fatal("Create did not use the preallocated segment", err)
-	}
-	if _, err := os.Stat(filepath.Join(d.path, readyName)); !errors.Is(err, os.ErrNotExist) {
-		t.Fatal("the preallocated file was not renamed", err)
-	}
-	data, err := os.ReadFile(g.w.Name())
-	if err != nil || len(bytes.Trim(data, "\x00")) > 0 {
-		t.Fatal("not all zeros", err)
-	}
-	// Nothing is preallocated, so the file is created on demand.
-	if h := create(t, d, "3"); h.end != 0 {
-		t.Fatal(h.end)
+	if info, err := f.r.Stat(); err != nil || info.Size() != size {
+		t.Error(info, err)
 	}
 }
 
-func TestSegmentOfAnotherSizeIsReplaced(t *testing.T) {
+func TestOnlyNewSegmentsInTheDirectoryAreCreated(t *testing.T) {
 	d := newDirectory(t)
-	d.prepare(2 * size) // happens after reopening a log whose last segment grew past its size
-	d.wg.Wait()
-	d.prepare(size)
-	d.wg.Wait()
-	info, err := os.Stat(filepath.Join(d.path, readyName))
-	if err != nil || info.Size() != size || d.ready != size {
-		t.Fatal(info, d.ready, err)
-	}
-}
-
-// A partly preallocated segment is not used, and Create never overwrites an existing segment.
-func TestOldFilesAreLeftAlone(t *testing.T) {
-	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, readyName), []byte("half"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	d, err := New(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(filepath.Join(dir, readyName)); !errors.Is(err, os.ErrNotExist) {
-		t.Error("the partial segment was not removed")
-	}
 	create(t, d, "1")
-	for _, ready := range []bool{false, true} {
-		if ready {
-			d.prepare(size)
-			d.wg.Wait()
-		}
-		if _, err := d.Create(dir, "1", size); !errors.Is(err, os.ErrExist) {
-			t.Errorf("Create over an existing segment (preallocated: %v): %v", ready, err)
-		}
+	if _, err := d.Create(d.path, "1", size); !errors.Is(err, os.ErrExist) {
+		t.Errorf("Create over an existing segment: %v", err)
 	}
 	if _, err := d.Create(t.TempDir(), "2", size); err == nil {
 		t.Error("created a segment in another directory")
 	}
-	if _, err := d.OpenWriter(dir, "2"); !errors.Is(err, os.ErrNotExist) {
+	if _, err := d.OpenWriter(d.path, "2"); !errors.Is(err, os.ErrNotExist) {
 		t.Error(err)
-	}
-	if err := d.Close(); err != nil {
-		t.Error(err)
-	}
-	d.prepare(size)
-	if d.wg.Wait(); d.ready != 0 {
-		t.Error("preallocated a segment after Close")
-	}
-}
-
-func TestCloseCancelsPreallocation(t *testing.T) {
-	d := newDirectory(t)
-	d.prepare(1 << 30)
-	if err := d.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if names, err := d.ListDir(d.path); err != nil || len(names) > 0 {
-		t.Fatal(names, err)
 	}
 }
 
@@ -399,7 +335,7 @@ func TestLogSurvivesKill(t *testing.T) {
 	}
 }
 
-// copyLog copies the files of a log, except for the preallocated segment.
+// copyLog copies the files of a log.
 func copyLog(t *testing.T, dir string) string {
 	t.Helper()
 	to := t.TempDir()
@@ -440,8 +376,6 @@ func BenchmarkAppend(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			d.prepare(size)
-			d.wg.Wait()
 			return d
 		},
 	} {
