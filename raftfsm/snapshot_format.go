@@ -39,10 +39,11 @@ const (
 	snapshotMagic  = "HOLDFAST"
 	snapshotFormat = 3
 
-	blockHeadSize = 9       // kind, length, CRC
-	maxPayload    = 1 << 20 // maximum payload bytes per block; written blocks are slightly smaller
-	maxRecord     = 1 << 30 // maximum bytes per command; real values are far smaller
-	maxRemovals   = 1 << 24 // maximum removal buckets per database
+	blockHeadSize = 9         // kind, length, CRC
+	maxPayload    = 1 << 20   // maximum payload bytes per block
+	blockSize     = 256 << 10 // size of the blocks that are written; each is one step of a throttled snapshot
+	maxRecord     = 1 << 30   // maximum bytes per command; real values are far smaller
+	maxRemovals   = 1 << 24   // maximum removal buckets per database
 	maxMembers    = 1 << 12
 )
 
@@ -104,7 +105,7 @@ type blockWriter struct {
 }
 
 func newBlockWriter(w io.Writer) *blockWriter {
-	b := &blockWriter{w: w, block: make([]byte, blockHeadSize, maxPayload)}
+	b := &blockWriter{w: w, block: make([]byte, blockHeadSize, blockSize)}
 	b.out(append([]byte(snapshotMagic), snapshotFormat))
 	return b
 }

@@ -40,7 +40,7 @@ func (s *Store) digestLocked() uint64 {
 }
 
 // recomputeStep is the number of keys that Recompute reads between calls to its callback.
-const recomputeStep = 4096
+const recomputeStep = 64
 
 // Recompute computes the view's digest from scratch. The result differs from Digest if memory is
 // corrupt or the incremental sums are wrong. Recompute calls check periodically and stops if check

@@ -120,8 +120,11 @@ func (a *Checker) close() {
 func (a *Checker) examine(ctx context.Context, c checkpoint) {
 	defer a.busy.Store(false)
 	defer c.view.Release()
-	start := clock.Mono()
-	computed, err := c.view.Recompute(ctx.Err)
+	start, throttle := clock.Mono(), clock.NewThrottle()
+	computed, err := c.view.Recompute(func() error {
+		throttle.Pause()
+		return ctx.Err()
+	})
 	if err != nil {
 		return // the node is shutting down
 	}

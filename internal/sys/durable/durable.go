@@ -8,7 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
-	"time"
+
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // suffix is appended to a path to name its temporary file. It is constant, so repeated crashes
@@ -70,8 +71,9 @@ func write(path string, data []byte) error {
 	return errors.Join(err, f.Sync(), f.Close(), writeback.Close())
 }
 
-// writebackBytes is how much data accumulates before writeback is started.
-const writebackBytes = 2 << 20
+// writebackBytes is how much data accumulates before writeback is started. A sync of another file
+// may have to wait for that much data.
+const writebackBytes = 256 << 10
 
 // Writeback flushes a large file incrementally while it is being written. Otherwise the kernel
 // writes everything on the final fsync and stalls other syncs: a 400 MB snapshot once blocked the
@@ -127,11 +129,10 @@ func SyncTree(root string) error {
 	})
 }
 
-// Remove deletes a file or directory tree at about 1 GiB per second. It truncates large files in
-// steps, because some file systems stall all other writes while freeing a lot of space, especially
-// with the discard mount option. As a result, a process that has such a file open can no longer
-// read its contents. Files that have other hard links, such as those made by cp -l, are not
-// truncated.
+// Remove deletes a file or directory tree gradually. It truncates large files in steps, because
+// some file systems stall all other writes while freeing a lot of space, especially with the
+// discard mount option. As a result, a process that has such a file open can no longer read its
+// contents. Files that have other hard links, such as those made by cp -l, are not truncated.
 func Remove(path string) error {
 	err := filepath.WalkDir(path, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
@@ -149,8 +150,8 @@ func Remove(path string) error {
 // journal would otherwise batch the steps and free everything at once.
 func shrink(path string) (err error) {
 	const (
-		step  = 16 << 20
-		pause = 5 * time.Millisecond
+		minStep  = 2 << 20
+		maxSteps = 512 // bounds the time for a very large file
 	)
 	f, err := os.OpenFile(path, os.O_WRONLY, 0) //nolint:gosec // the path is chosen by the caller
 	if err != nil {
@@ -164,13 +165,12 @@ func shrink(path string) (err error) {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Nlink > 1 {
 		return nil // the other links still need the data
 	}
-	tick := time.NewTicker(pause)
-	defer tick.Stop()
+	step, throttle := max(minStep, info.Size()/maxSteps), clock.NewThrottle()
 	for size := info.Size() - step; size > 0; size -= step {
 		if err := errors.Join(f.Truncate(size), f.Sync()); err != nil {
 			return err
 		}
-		<-tick.C
+		throttle.Pause()
 	}
 	return nil
 }
