@@ -65,7 +65,7 @@ const (
 
 	minBuffer        = 1 << 10  // buffer size of a low-traffic connection
 	maxReusedBuffer  = 64 << 10 // larger buffers are released after one command
-	shrinkAfterReads = 16       // the buffer is halved after this many consecutive small reads
+	shrinkAfterReads = 128      // the buffer is halved after this many consecutive small reads
 	maxEmptyReads    = 100      // maximum consecutive reads that return no data and no error
 )
 
