@@ -101,6 +101,7 @@ func (q *partQueue) insert(at int, t part, size int) {
 	if t.limit > 0 {
 		q.heavy++
 	}
+	t.queuedAt = clock.Mono()
 	q.parts = slices.Insert(q.parts, at, queued{part: t, size: size})
 	q.bytes += size
 }

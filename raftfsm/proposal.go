@@ -35,6 +35,8 @@ type part struct {
 	truncated bool
 	// held is the memory, in bytes, that the batch's replies occupy until the batch completes.
 	held int64
+	// queuedAt is when the part entered the queue (clock.Mono).
+	queuedAt time.Duration
 }
 
 // op is an operation issued by the server itself, such as a tick, an establishing entry or a

@@ -43,6 +43,16 @@ const (
 	hardMaxBytes = 61 << 20
 )
 
+// The stages of a write on the master.
+const (
+	// StageQueue lasts from the submission of an entry's oldest request until Raft gets the entry.
+	StageQueue = "queue"
+	// StageReplication lasts until the entry is committed and all earlier entries are applied.
+	StageReplication = "replication"
+	// StageApply lasts until the entry's last request has completed.
+	StageApply = "apply"
+)
+
 // ProposerConfig configures a Proposer. FSM, Applier and Log are required.
 type ProposerConfig struct {
 	FSM     *FSM
@@ -75,6 +85,9 @@ type ProposerConfig struct {
 	// add data. If memory is low, no client command may add data. The function must be cheap.
 	Short   func() (memory, disk bool)
 	Samples func() int // returns maxmemory-samples; default 5
+	// Observe, if set, receives the time that each entry with client requests spent in StageQueue,
+	// StageReplication and StageApply. It runs on the FSM goroutine and must return quickly.
+	Observe func(stage string, took time.Duration)
 }
 
 // Proposer turns submitted requests into log entries and is the only caller of Raft's Apply. A
@@ -520,6 +533,7 @@ func (p *Proposer) claimed(f *proposal) {
 // applied is called by the FSM after it has applied a proposal and completed its requests.
 func (p *Proposer) applied(f *proposal) {
 	p.stats.requests.Add(uint64(f.requests()))
+	defer p.observe(f, clock.Mono())
 	p.mu.Lock()
 	f.sched.timer.Stop()
 	p.removeLocked(f)
@@ -568,6 +582,17 @@ func (p *Proposer) applied(f *proposal) {
 	if hasWork {
 		p.notify()
 	}
+}
+
+// observe reports the stages of a proposal that was applied at the given time (clock.Mono). It needs
+// no lock, because the scheduling state of an applied proposal no longer changes.
+func (p *Proposer) observe(f *proposal, appliedAt time.Duration) {
+	if p.cfg.Observe == nil || len(f.parts) == 0 {
+		return
+	}
+	p.cfg.Observe(StageQueue, f.sched.sentAt-f.parts[0].queuedAt)
+	p.cfg.Observe(StageReplication, f.sched.claimedAt-f.sched.sentAt)
+	p.cfg.Observe(StageApply, appliedAt-f.sched.claimedAt)
 }
 
 // ProposerStats holds cumulative counters and the current load.

@@ -23,8 +23,8 @@ type Extensions struct {
 	// LogDriver keeps the Raft log on disk. A node without one must be ephemeral.
 	LogDriver raftlog.Driver
 	// Observe receives the durations of log appends, probe rounds and snapshots, under the names
-	// of their LATENCY events.
-	Observe func(event string, took time.Duration)
+	// of their LATENCY events, and those of the Proposer's stages.
+	Observe func(name string, took time.Duration)
 	// Backups builds the component that saves backups.
 	Backups func(*BackupConfig) Backups
 	// HTTP builds the server of the metrics port. Without it, that port must be disabled.

@@ -92,6 +92,7 @@ func openReplica(b *base, args *Config, later *Node) (*replica, error) {
 			Health:    func() map[string]store.Health { return later.memberSync.HealthAtElection() },
 			Short:     func() (memory, disk bool) { return b.memory.Refusal() != nil, b.roles.Role().DiskLow },
 			Samples:   func() int { return b.settings.Config().MaxMemorySamples },
+			Observe:   args.Extensions.Observe,
 		}),
 	}, nil
 }

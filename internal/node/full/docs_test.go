@@ -45,7 +45,7 @@ func kindOf(name string) string {
 	switch {
 	case strings.HasSuffix(name, "_total"):
 		return "counter"
-	case slices.Contains([]string{"holdfast_fsync_seconds", "holdfast_probe_round_seconds", "holdfast_snapshot_seconds", "redis_commands_latencies_usec"}, name):
+	case slices.Contains([]string{"holdfast_write_stage_seconds", "holdfast_probe_round_seconds", "holdfast_snapshot_seconds", "redis_commands_latencies_usec"}, name):
 		return "histogram"
 	}
 	return "gauge"

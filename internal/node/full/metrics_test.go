@@ -193,12 +193,17 @@ func testMetricValues(t *testing.T, all []*member, master *member) {
 		"redis_mem_fragmentation_ratio", "redis_memory_used_rss_bytes", "redis_memory_used_peak_bytes", "redis_total_system_memory_bytes", "redis_config_maxclients", "redis_commands_latencies_usec",
 		"holdfast_raft_term", "holdfast_raft_elections_won_total", "holdfast_raft_last_index", "holdfast_raft_commit_index", "holdfast_raft_applied_index",
 		"holdfast_log_appends_total", "holdfast_log_entries_total", "holdfast_log_bytes_total", "holdfast_log_bytes_since_snapshot",
-		"holdfast_probe_rounds_total", "holdfast_probe_rounds_confirmed_total", "holdfast_fsync_seconds", "holdfast_probe_round_seconds",
+		"holdfast_probe_rounds_total", "holdfast_probe_rounds_confirmed_total", "holdfast_probe_round_seconds",
 		"holdfast_proposals_total", "redis_uptime_in_seconds", "redis_net_input_bytes_total",
 		"redis_commands_duration_seconds_total", "redis_cpu_user_seconds_total", "process_open_fds",
 	} {
 		if got := mustFind(t, page, name); got <= 0 {
 			t.Errorf("%s is %v", name, got)
+		}
+	}
+	for _, stage := range []string{"queue", "sync", "replication", "apply"} {
+		if got := mustFind(t, page, "holdfast_write_stage_seconds", stage); got < 10 {
+			t.Errorf("%v entries passed through the %s stage, want at least 10", got, stage)
 		}
 	}
 	checkCurrentGauges(t, all, master)

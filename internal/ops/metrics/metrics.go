@@ -156,7 +156,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 // Registry returns a new Prometheus registry with all of the node's metrics.
 func Registry(m *monitor.Monitor, t Timings) *prometheus.Registry {
 	r := prometheus.NewRegistry()
-	r.MustRegister(t.collectors()...)
+	r.MustRegister(t.collectors...)
 	r.MustRegister(
 		newCollector(m),
 		exporter.New(m.Config().Data.Reporter()),
@@ -171,7 +171,7 @@ func Registry(m *monitor.Monitor, t Timings) *prometheus.Registry {
 func Describe(ch chan<- *prometheus.Desc) {
 	newCollector(nil).Describe(ch)
 	exporter.New(nil).Describe(ch)
-	for _, c := range NewTimings().collectors() {
+	for _, c := range NewTimings().collectors {
 		c.Describe(ch)
 	}
 }
