@@ -19,7 +19,7 @@ type cache struct {
 
 const (
 	cacheEntries = 512
-	cacheBytes   = 16 << 20
+	cacheBytes   = 4 << 20
 )
 
 func newCache(entries int, maxBytes int64) *cache {

@@ -12,7 +12,7 @@ type Headers struct{ *Log }
 
 // GetLog is like Log.GetLog, but omits a command's data and checksum. Log.Load restores them.
 func (h Headers) GetLog(index uint64, into *raft.Log) error {
-	err := h.Log.GetLog(index, into)
+	err := h.get(index, into, false)
 	if into.Type == raft.LogCommand {
 		into.Data, into.Extensions = nil, nil
 	}

@@ -121,7 +121,10 @@ func (l *Log) LastIndex() (uint64, error) {
 }
 
 // GetLog reads an entry. If the entry is corrupt, the node stops.
-func (l *Log) GetLog(index uint64, into *raft.Log) error {
+func (l *Log) GetLog(index uint64, into *raft.Log) error { return l.get(index, into, true) }
+
+// get is like GetLog, but verifies a cached command only if the caller needs its data.
+func (l *Log) get(index uint64, into *raft.Log, needsData bool) error {
 	if index <= l.hidden.Load() {
 		if l.started.Load() {
 			return raft.ErrLogNotFound // Raft compares errors with ==
@@ -137,9 +140,9 @@ func (l *Log) GetLog(index uint64, into *raft.Log) error {
 	}
 	cached := err == nil && l.cache.get(index, into)
 	switch {
-	case cached:
+	case cached && (needsData || into.Type != raft.LogCommand):
 		err = Check(into, index)
-	case err == nil:
+	case !cached && err == nil:
 		err = l.read(index, into)
 	}
 	if isNotFound(err) && !l.mustExist(index) {
@@ -299,11 +302,11 @@ func (l *Log) DeleteRange(first, last uint64) error {
 	if err := l.Await(last); err != nil {
 		return err
 	}
-	l.cache.clear()
 	end, err := l.disk.LastIndex()
 	if err == nil && last < end {
 		return l.hide(last)
 	}
+	l.cache.clear()
 	if err == nil && l.cfg.OnTruncate != nil {
 		l.cfg.OnTruncate(first)
 	}

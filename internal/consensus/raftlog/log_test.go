@@ -282,10 +282,10 @@ func TestEntryTruncatedDuringReadIsNotFound(t *testing.T) {
 	must(t, s.StoreLogs(entries(1, 9)))
 	must(t, s.DeleteRange(1, 4))
 	s.disk = brokenStore{s.disk, os.ErrClosed, nil}
+	s.cache.clear()
 	if err := s.GetLog(4, new(raft.Log)); err != raft.ErrLogNotFound || failed != nil { //nolint:errorlint // Raft compares with ==
 		t.Errorf("truncated entry: %v, stopped with %v", err, failed)
 	}
-	s.cache.clear()
 	if err := s.GetLog(5, new(raft.Log)); err == nil || failed == nil {
 		t.Errorf("remaining entry: %v, stopped with %v", err, failed)
 	}
@@ -454,4 +454,15 @@ func TestLatencyP999(t *testing.T) {
 	if got := l.p999(); got != 2 {
 		t.Errorf("after the slow samples aged out: %v", got)
 	}
+}
+
+// Compaction must not make the leader read the entries that it is replicating from disk.
+func TestCompactionKeepsCache(t *testing.T) {
+	var failed error
+	l := mustOpen(t, WAL, t.TempDir(), &failed)
+	defer l.Close()
+	must(t, l.StoreLogs(entries(1, 10)))
+	must(t, l.DeleteRange(1, 5))
+	l.disk = brokenStore{Store: l.disk, err: errors.New("read from disk")}
+	must(t, l.GetLog(10, new(raft.Log)))
 }
