@@ -139,3 +139,13 @@ func TestRestoredScriptsArePrecompiled(t *testing.T) {
 		}
 	}
 }
+
+func TestFirstKey(t *testing.T) {
+	table := dataTable(t)
+	for line, want := range map[string]string{"set k v": "k", "eval s 1 k v": "k", "eval s 0 v": "", "xread streams k 0": "", "dbsize": ""} {
+		args := byteArgs(strings.Fields(line))
+		if got := table.ByName(string(args[0])).FirstKey(args); string(got) != want {
+			t.Errorf("%s: the first key is %q, want %q", line, got, want)
+		}
+	}
+}

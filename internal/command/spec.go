@@ -273,10 +273,11 @@ func (s *Spec) FirstKey(args [][]byte) []byte {
 		return nil
 	}
 	k := &s.Keys[0]
-	if k.KeyNum > 0 || k.Keyword != "" || k.First <= 0 || k.First >= len(args) {
+	at := k.First + k.KeyNum
+	if k.Keyword != "" || k.First <= 0 || at >= len(args) || k.KeyNum > 0 && string(args[k.First]) == "0" {
 		return nil
 	}
-	return args[k.First]
+	return args[at]
 }
 
 // FullName returns the canonical name, such as "get" or "client|list".
