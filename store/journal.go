@@ -23,8 +23,8 @@ type ChangeKind uint8
 const (
 	// SetKey means that Key in database DB was set to Value and then edited as for EditedKey.
 	SetKey ChangeKind = iota
-	// EditedKey means that Effects were applied to Key in database DB, which may have created it, and
-	// that its expire time became ExpireTime.
+	// EditedKey means that Effects were applied to Key in database DB, which may have created it,
+	// and that its expire time became ExpireTime.
 	EditedKey
 	RemovedKey // Key was removed from database DB
 	// MovedKey means that Key in database DB was moved to the key named by Text in database Other.

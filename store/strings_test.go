@@ -89,3 +89,24 @@ func TestStringEditsLeaveEarlierValuesIntact(t *testing.T) {
 		s.Close()
 	}
 }
+
+// A rollback does not restore edited bytes to a slot that another key has taken over.
+func TestUndoIgnoresEditsOfFreedSlots(t *testing.T) {
+	s, key := store.New(1), []byte("k")
+	defer s.Close()
+	command(s, func(tx *store.Tx) { tx.SetString(key, []byte("old"), 0) })
+	digest, value := s.Digest(), bytes.Repeat([]byte{0xff}, 200)
+	command(s, func(tx *store.Tx) {
+		ed := tx.EditString(tx.SetString(key, value, 0), 0)
+		ed.Write(0, value)
+		ed.Store(key)
+		tx.SetString(key, []byte("new"), 0)
+		for n := range len(value) { // one of the names needs a slot of the same size
+			tx.SetString(make([]byte, n), nil, 0)
+		}
+		tx.Undo()
+	})
+	if s.Digest() != digest {
+		t.Error("the digest has changed")
+	}
+}

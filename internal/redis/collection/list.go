@@ -83,8 +83,8 @@ func (l *List) Delete(from, to int) {
 // Fill bulk-loads an empty list with copies of items.
 func (l *List) Fill(items iter.Seq[[]byte]) { l.t.fill(items) }
 
-// Remove removes the occurrences of item from the given index on, and returns their number. It calls
-// visit with each item that it has compared and the number removed so far, and stops if visit
+// Remove removes the occurrences of item from the given index on, and returns their number. It
+// calls visit with each item that it has compared and the number removed so far, and stops if visit
 // returns false. item must not alias the list.
 func (l *List) Remove(item []byte, from int, visit func(compared []byte, removed int) bool) (removed int) {
 	complete := true

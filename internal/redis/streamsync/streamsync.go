@@ -25,7 +25,7 @@ func Create(emit Emit, key []byte, s collection.Stream) {
 	w := effects.Writer{Emit: func(op effects.Op, args [][]byte) { emit(op.String(), args...) }}
 	w.Write(effects.XGroupCreate, key, nil, []byte("0"), []byte("MKSTREAM")) // creates an empty stream
 	w.Write(effects.XGroupDestroy, key, nil)
-	// XCLAIM ignores an ID that has no entry, so a missing entry has a placeholder while it is claimed.
+	// XCLAIM ignores an ID that has no entry, so missing entries get temporary placeholders.
 	addEntries(&w, key, &s, missing)
 	addGroups(&w, key, &s)
 	for _, id := range missing {
