@@ -584,8 +584,8 @@ func (p *Proposer) applied(f *proposal) {
 	}
 }
 
-// observe reports the stages of a proposal that was applied at the given time (clock.Mono). It needs
-// no lock, because the scheduling state of an applied proposal no longer changes.
+// observe reports the stage durations of a proposal applied at the given time (clock.Mono). It
+// needs no lock, because the scheduling state of an applied proposal no longer changes.
 func (p *Proposer) observe(f *proposal, appliedAt time.Duration) {
 	if p.cfg.Observe == nil || len(f.parts) == 0 {
 		return

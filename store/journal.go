@@ -116,7 +116,8 @@ type update struct {
 // are replaced by the value once they are twice as large, which bounds the memory of a script.
 const minMergedEffects = 1 << 10
 
-// journalWrite records that a linked entry has got its current state. old is nil for a new entry.
+// journalWrite records that a linked entry has changed to its current state. old is nil for a new
+// entry.
 func (tx *Tx) journalWrite(e entry, old *state, u update) {
 	c, merged := tx.changeOf(e, old)
 	c.ExpireTime = e.expireTime

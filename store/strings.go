@@ -37,8 +37,8 @@ func (tx *Tx) reserve(work int64) {
 	tx.alloc.max -= work
 }
 
-// Reserved returns the work that the request does in addition to Work on a node where the strings
-// that it edits are shared. The result is the same on every node.
+// Reserved returns the work that the request would do in addition to Work if the strings that it
+// edits were shared and had to be copied. The result is the same on every node.
 func (tx *Tx) Reserved() int64 { return tx.copies.reserved }
 
 // TookString reports whether the request has obtained a large string with Entry.Value, so that the
@@ -154,7 +154,8 @@ func (ed *StringEditor) begin() {
 		ed.reallocate(max(ed.length, old+old/4)) // growing again is likely
 	}
 	ed.b = ed.b[:ed.length]
-	// A growing string is moved from time to time, which costs a few copies of each added byte.
+	// A growing string is reallocated from time to time, which costs a few copies of each added
+	// byte.
 	added := int64(ed.length - old)
 	ed.tx.Spend(min(2*added, int64(ed.length)/2) + added/HashedPerWork)
 }

@@ -95,7 +95,8 @@ func newLoad(h *host, addr string, command []string, j *job) *load {
 // If rate is 0, the loop is closed: a pipeline is due as soon as a connection is idle. Otherwise,
 // pipelines become due at random instants, at that mean rate per second. A pipeline waits for an
 // idle connection, as in an application's pool, and its latency counts from the time at which it
-// was due. A stall therefore shows in everything that it delays, which avoids coordinated omission.
+// was due. A stall therefore counts toward every request that it delays, which avoids coordinated
+// omission.
 func (l *load) run(d time.Duration, rate int) (s page.Sample, commands int64, err error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

@@ -11,7 +11,7 @@
 //
 // HOLDFAST_FULL adds the servers that "make install-oracles" installs to the PATH.
 //
-// Flags select a part of a section, or add an earlier build to the comparison:
+// Flags select part of a section, or add an earlier build to the comparison:
 //
 //	go run ./integration/bench -commands SET,ZADD -systems holdfast,redis -before old/holdfast
 //	go run ./integration/bench network -delays 2ms -connections 50 -systems holdfast
@@ -129,14 +129,14 @@ func (o *options) flags() *flag.FlagSet {
 	flags.StringVar(&o.before, "before", "", "earlier Holdfast binary to add to the throughput, latency and network sections")
 	flags.Func("args", "space-separated extra flags for the Holdfast nodes", func(s string) error { o.args = strings.Fields(s); return nil })
 	flags.DurationVar(&o.duration, "duration", 0, "duration of each measurement (default 10s, or 100s for sessions)")
-	flags.DurationVar(&o.warmup, "warmup", 0, "duration of the load before each measurement (default: a fifth of -duration)")
+	flags.DurationVar(&o.warmup, "warmup", 0, "warm-up time before each measurement (default: a fifth of -duration)")
 	flags.IntVar(&o.rounds, "rounds", 0, "number of measurements per system (default 3, or 1 for network)")
-	flags.Float64Var(&o.scale, "scale", 1, "factor for the size of the data, for a trial run")
+	flags.Float64Var(&o.scale, "scale", 1, "scale factor for the dataset sizes; use less than 1 for a trial run")
 	flags.BoolVar(&o.save, "save", false, "save the results in docs/benchmarks and regenerate the tables and charts")
 	for name, valid := range map[string][]string{
 		"systems": systemNames(), "commands": commandNames(), "pipelines": {"1", "16"}, "connections": {"1", "50"}, "delays": {"500µs", "2ms"},
 	} {
-		flags.Func(name, "measure only these, separated by commas: "+strings.Join(valid, ", "), func(s string) error {
+		flags.Func(name, "comma-separated list of "+name+" to measure, from: "+strings.Join(valid, ", "), func(s string) error {
 			o.only[name] = strings.Split(strings.ReplaceAll(s, "0us", "0µs"), ",")
 			return testkit.Check(!slices.ContainsFunc(o.only[name], func(v string) bool { return !slices.Contains(valid, v) }), "unknown value")
 		})
@@ -204,7 +204,7 @@ func (s section) run(o options, out io.Writer) error {
 	}
 	if len(o.only) > 0 {
 		if results, err = page.Amend(testkit.Root(), results); err != nil {
-			return fmt.Errorf("-save with -commands amends refused results: %w", err)
+			return fmt.Errorf("-save with -commands requires unpublished results to amend: %w", err)
 		}
 	}
 	return page.Save(testkit.Root(), s.name, results)

@@ -18,7 +18,7 @@ type plan struct {
 }
 
 // add adds a measurement of w for each of the named systems that is available and that the flags
-// select. The earlier build goes wherever the current one goes.
+// select. The earlier build is measured whenever the current one is.
 func (p *plan) add(w page.Workload, names ...string) {
 	if !p.selected("commands", w.Command) || !p.selected("pipelines", w.Pipeline) || !p.selected("connections", w.Connections) ||
 		!p.selected("delays", time.Duration(w.Delay)*time.Microsecond) {

@@ -393,7 +393,7 @@ func xsetid(tx *store.Tx, op xsetidOp) resp.Value {
 	if state.EntriesAdded < 0 {
 		state.EntriesAdded = old.EntriesAdded
 	}
-	// A primary cluster also replicates a zero; see streamsync.
+	// A primary cluster also replicates a zero; see recordState in package collection.
 	if p := tx.Primacy(); !p.Replicating() || p.Peer.Kind != primacy.Holdfast {
 		state.MaxDeletedID = cmp.Or(state.MaxDeletedID, old.MaxDeletedID)
 	}

@@ -106,7 +106,7 @@ func getRange(r *store.Reader, e *store.Entry, op rangeOp) resp.Value {
 		return emptyBulk
 	}
 	from, to := op.resolve(int64(len(b)))
-	// Sharing makes the next edit copy the whole string, so it pays only for a large part of it.
+	// Sharing makes the next edit copy the whole string, so only large ranges are shared.
 	if to-from > max(store.MaxCopied, int64(len(b))/8) {
 		return bulkBytes(stringIn(e)[from:to])
 	}

@@ -23,7 +23,7 @@ type Extensions struct {
 	// LogDriver keeps the Raft log on disk. A node without one must be ephemeral.
 	LogDriver raftlog.Driver
 	// Observe receives the durations of log appends, probe rounds and snapshots, under the names
-	// of their LATENCY events, and those of the Proposer's stages.
+	// of their LATENCY events, and the durations of the write stages, such as raftfsm.StageQueue.
 	Observe func(name string, took time.Duration)
 	// Backups builds the component that saves backups.
 	Backups func(*BackupConfig) Backups

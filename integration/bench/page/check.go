@@ -11,7 +11,7 @@ import (
 const (
 	minSeconds = 10
 	minRounds  = 3
-	// A system is faster than another beyond doubt if its slowest round exceeds the other's fastest
+	// A system is clearly faster than another if its slowest round exceeds the other's fastest
 	// round by this factor.
 	noise = 1.1
 	// Most rounds must be within this fraction of the median, and no two may differ by more than
@@ -26,7 +26,7 @@ func (r Results) Objections() (list []string) {
 	for _, name := range slices.Sorted(maps.Keys(r.Runs)) {
 		switch run := r.Runs[name]; {
 		case run.Scale < 1:
-			list = append(list, name+": the sizes are reduced")
+			list = append(list, name+": -scale is less than 1")
 		case run.Seconds > 0 && run.Seconds < minSeconds:
 			list = append(list, fmt.Sprintf("%s: the measurements are shorter than %d s", name, minSeconds))
 		case run.Rounds > 0 && run.Rounds < minRounds && name != "network":

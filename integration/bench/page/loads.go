@@ -46,7 +46,7 @@ func micros(l Load, figure func(Sample) int64) string {
 }
 
 func (r Results) throughput(o output, run Run) {
-	const corner = "thousands per second"
+	const corner = "thousand commands/s"
 	loads, redis := r.Throughput, run.Baseline
 	valkey := find(loads, func(l Load) bool { return strings.HasPrefix(l.System, "Valkey") && l.System != redis }).System
 	main := []string{Holdfast + Before, Holdfast, redis, redis + WithRewrites, valkey}
@@ -56,7 +56,7 @@ func (r Results) throughput(o output, run Run) {
 	g.addRatios("× Valkey", loads, Holdfast, valkey)
 	o.tables["throughput"] = g.measured(run)
 
-	o.tables["cost"] = comparison("master's CPU time, p99", loads, main, func(l Load) string {
+	o.tables["cost"] = comparison("master's CPU time per command, p99 latency", loads, main, func(l Load) string {
 		return micros(l, masterCPU) + ", " + millis(l.of(p99).median) + " ms"
 	}).String()
 
@@ -85,7 +85,7 @@ func (r Results) throughput(o output, run Run) {
 
 func throughputChart(loads []Load, run Run, systems []string) chart {
 	c := chart{title: "Throughput relative to " + run.Baseline + " (higher is better)", run: run, columns: 2}
-	c.note = "Only Holdfast and always + WAIT reply after a write is synced and replicated. Lines show the range."
+	c.note = "Only Holdfast and always + WAIT sync and replicate a write before replying. Lines show the range."
 	for _, l := range filter(loads, func(l Load) bool { return slices.Contains(systems, l.System) }) {
 		base, s := max(1, lookup(loads, run.Baseline, l.Workload).PerSecond()), l.of(perSecond)
 		b := bar{group: l.Command, system: l.System, value: ratio(s.median, base), low: ratio(s.low, base), high: ratio(s.high, base)}
@@ -116,7 +116,7 @@ func (r Results) latency(o output, run Run) {
 func Half(perSecond int64) int { return int((perSecond + 100) / 200 * 100) }
 
 func (r Results) network(o output, run Run) {
-	g := &grid{corner: "per second (median latency, ms)"}
+	g := &grid{corner: "commands per second (median latency, ms)"}
 	trips := map[int64][]int64{}
 	for _, l := range r.Network {
 		g.set(l.String(), l.System, fmt.Sprintf("%s (%s)", rate(l.PerSecond()), millis(l.of(p50).median)))

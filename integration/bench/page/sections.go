@@ -33,7 +33,7 @@ func (r Results) growth(o output, run Run) {
 			g.set(row, run.Baseline, theirs)
 		}
 	}
-	text := fmt.Sprintf("In %d of %d cases, the time grows over %d times as much as in %s.\n", len(g.rows), len(r.Growth), growthTolerance, run.Baseline)
+	text := fmt.Sprintf("In %d of %d cases, the time per call grows more than %d times as much as in %s.\n", len(g.rows), len(r.Growth), growthTolerance, run.Baseline)
 	if len(g.rows) > 0 {
 		text += "\n" + g.String() + "\n"
 	}
@@ -45,7 +45,7 @@ func (m Memory) size() string { return humanize.SI(float64(m.Size), "B") }
 func (r Results) memory(o output, run Run) {
 	g := &grid{corner: "mean size"}
 	c := chart{title: "Resident memory of Holdfast relative to " + run.Baseline + " (lower is better)", run: run, columns: 1}
-	c.note = "One process of each system, immediately after every value was written for the second time."
+	c.note = "One process per system, measured immediately after every value has been written twice."
 	p := c.panel("")
 	p.xLabel, p.reference = "mean size of a value (kB)", 1
 	for _, m := range r.Memory {

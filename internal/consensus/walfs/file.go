@@ -15,8 +15,8 @@ import (
 const (
 	block       = 4096 // direct I/O alignment; no disk has larger sectors
 	bufferBytes = 1 << 20
-	// padBytes is the minimum length of a write that reaches new blocks. A longer one would delay
-	// its append noticeably, and a shorter one would make more syncs store metadata.
+	// padBytes is the minimum length of a write that extends into unwritten blocks. More padding
+	// would delay that append noticeably, and less would make more syncs update metadata.
 	padBytes = 128 << 10
 
 	maxDeclined = 16 // a file stops using asynchronous I/O after this many declined writes in a row
@@ -140,7 +140,8 @@ func (f *file) load(first int64, n int) error {
 	return f.read(f.buf[:n], first)
 }
 
-// loadRest fills the rest of the blocks up to last with the file contents that follow the written range.
+// loadRest fills the rest of the blocks up to last with the file contents that follow the written
+// range.
 func (f *file) loadRest(first, end, last int64) error {
 	rest := f.buf[end-first : last-first]
 	if end < f.end {

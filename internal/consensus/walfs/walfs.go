@@ -3,9 +3,9 @@
 //
 // Segments are written with direct I/O; the page cache would not help, because package raftlog
 // caches the newest entries. A segment's space is reserved when it is created, but the first write
-// to a block still changes the file's extents, which the next sync must store. A small append that
-// reaches such a block is therefore padded with zeros, so that the following ones change no
-// metadata.
+// to a block still changes the file's extents, which the next sync must persist. A small append
+// that extends into an unwritten block is therefore padded with zeros, so that the appends that
+// follow need no metadata update.
 //
 // Without direct I/O, the package falls back to buffered writes, which are slower.
 package walfs

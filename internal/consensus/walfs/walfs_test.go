@@ -190,8 +190,8 @@ func TestLargeWrite(t *testing.T) {
 	}
 }
 
-// Only the first of the small appends that share padBytes reaches new blocks, and padding never
-// extends the file.
+// Only one small append in every padBytes extends into unwritten blocks, and padding never extends
+// the file.
 func TestAppendsArePadded(t *testing.T) {
 	f := create(t, newDirectory(t), "1")
 	if !f.direct {

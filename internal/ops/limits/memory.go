@@ -101,8 +101,8 @@ const (
 	// minShrinkage is how many bytes the dataset must shrink by before free heap pages are
 	// released.
 	minShrinkage = 32 << 20
-	// A node is idle if it allocates less than idleBytes within idleBeats heartbeats, which is about
-	// a second. It then releases the heap's spare memory, if that exceeds both minSpare bytes and
+	// A node is idle if it allocates less than idleBytes within idleBeats heartbeats (about a
+	// second). It then releases the heap's spare memory, if that exceeds both minSpare bytes and
 	// 1/spareShare of the heap.
 	idleBeats  = 12
 	idleBytes  = 512 << 10
@@ -136,8 +136,8 @@ func (m *Memory) Run(ctx context.Context) error {
 	return nil
 }
 
-// releaseIfIdle returns the headroom for garbage to the operating system once the load has stopped.
-// The runtime would keep it indefinitely.
+// releaseIfIdle returns the heap's spare memory to the operating system once the node is idle. The
+// runtime would keep it indefinitely.
 func (m *Memory) releaseIfIdle() {
 	u := m.meter.Read()
 	if u.Allocated-m.gc.allocated < idleBytes && u.Spare > max(minSpare, u.Live/spareShare) {

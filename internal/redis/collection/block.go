@@ -18,8 +18,8 @@ const (
 // fits reports whether n elements with the given total packed size fit in one block.
 func fits(n, size int) bool { return n <= 1 || n <= maxElements && size <= maxBytes }
 
-// MaxFlatHash is the size in bytes of the largest small hash that is stored as one block, although
-// it exceeds the limits above. A tree would add 4 to 15% to its size, and has to be on the Go heap.
+// MaxFlatHash is the size in bytes up to which a small hash is stored as one block, regardless of
+// the limits above. A tree would add 4 to 15% to its size and would have to be on the Go heap.
 // Copying the block for every change takes a few microseconds at most.
 const MaxFlatHash = 16 << 10
 

@@ -2,9 +2,9 @@
 // streams. It is independent of keys, commands and clocks.
 //
 // A collection is a sequence of elements in packed blocks. A small collection is a single block,
-// which can be larger for a hash; see MaxFlatHash. In a larger collection, the blocks are the leaves
-// of a B+ tree in which every subtree records its element count, byte size, content hash and
-// earliest expire time.
+// whose size limit is higher for hashes; see MaxFlatHash. In a larger collection, the blocks are
+// the leaves of a B+ tree in which every subtree records its element count, byte size, content hash
+// and earliest expire time.
 //
 // # Handles
 //

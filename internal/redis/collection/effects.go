@@ -17,7 +17,7 @@ type recordedEdit struct {
 // TakeEffects returns commands that turn the Body that a handle was opened on into b, and never
 // leave the collection empty in between. ok is false unless Log.Recording was set when the handle
 // was opened, and b is the latest result of such a handle. It is also false for the few changes
-// that no commands can repeat, and if the handle was opened on an empty collection.
+// that no commands can reproduce, and if the handle was opened on an empty collection.
 func (l *Log) TakeEffects(b Body) (list effects.List, ok bool) {
 	last := l.recorded
 	l.recorded = recordedEdit{}
@@ -38,7 +38,7 @@ func (t *tree) recordRange(op effects.Op, first, last int) {
 	}
 }
 
-// stopRecording must be called for a change that no command can repeat.
+// stopRecording must be called for a change that no command can reproduce.
 func (t *tree) stopRecording() { t.edit.recording, t.edit.effects = false, nil }
 
 // recordSet records that f replaces the element old, which is nil for a new field.
@@ -67,7 +67,7 @@ func (z *SortedSet) recordSet(m Member) {
 	}
 }
 
-// The commands for a stream do not repeat the seen and active times of consumers.
+// The commands for a stream do not reproduce the seen and active times of consumers.
 
 func idArg(id StreamID) []byte { return id.Append(make([]byte, 0, 41)) }
 
@@ -95,8 +95,8 @@ func recordDelete(s *Stream, from, to int) {
 }
 
 // recordState sets the parts of the state that do not result from the other commands. Redis ignores
-// a zero MAXDELETEDID, so it remembers an entry that a trim with ACKED has removed by XDEL. The
-// alternative would be to send the whole stream.
+// a zero MAXDELETEDID, so if a trim with ACKED is replicated as XDEL, a Redis replica keeps that ID
+// as its greatest deleted ID. The alternative would be to send the whole stream.
 func recordState(s *Stream) {
 	switch want := s.state; {
 	case !s.t.edit.recording || s.replayed == want:

@@ -1,6 +1,6 @@
-// Package effects records changes to one value as the Redis commands that repeat them on a replica.
-// The commands depend on neither time nor randomness. Redis 7.0 accepts all of them, except for
-// those that set field TTLs and XNACK.
+// Package effects records changes to one value as the Redis commands that reproduce them on a
+// replica. The commands depend on neither time nor randomness. Redis 7.0 accepts all of them,
+// except for XNACK and those that change field TTLs.
 package effects
 
 import (

@@ -5,11 +5,11 @@ import "time"
 const (
 	// throttleSlice is how long a throttled task runs between pauses.
 	throttleSlice = 500 * time.Microsecond
-	// maxThrottlePause limits the pause after a step that was delayed by something else.
+	// maxThrottlePause caps the pause after an unusually slow step.
 	maxThrottlePause = 20 * time.Millisecond
 )
 
-// Throttle limits a background task to about half of the time, in short slices. Requests that
+// Throttle limits a background task to a duty cycle of about 50%, in short slices. Requests that
 // compete with the task for a CPU or a disk then wait for one slice at most, rather than for a time
 // slice of the Go or the kernel scheduler. A Throttle is not safe for concurrent use.
 type Throttle struct{ resumed time.Duration }

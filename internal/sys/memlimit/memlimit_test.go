@@ -41,8 +41,8 @@ func TestUsageExcludesGarbage(t *testing.T) {
 	}
 }
 
-// Slabs use up the runtime's share of the limit, and the headroom for garbage hardly depends on where
-// the dataset is.
+// Slabs reduce the runtime's share of the limit. The headroom for garbage is about the same whether
+// the dataset is in slabs or on the heap.
 func TestPaceAccountsForTheDataset(t *testing.T) {
 	const mib = 1 << 20
 	defer debug.SetGCPercent(debug.SetGCPercent(100))

@@ -16,11 +16,11 @@ type Pacer struct {
 }
 
 const (
-	// The heap apart from the dataset may grow by its own size up to smallHeap, as with Go's default
-	// GOGC, and by at least 1/otherShare of its size.
+	// Excluding the dataset, the heap may double between collections, as with Go's default GOGC.
+	// That growth is capped at smallHeap or 1/otherShare of its size, whichever is larger.
 	smallHeap  = 64 << 20
 	otherShare = 3
-	// The dataset entitles the heap to half its size as headroom, up to dataHeadroom.
+	// The headroom allowed for the dataset is half its size, up to dataHeadroom.
 	dataHeadroom = 24 << 20
 	// A GOGC of minPercent suffices for a heap of values, which are large and have few pointers.
 	minPercent = 5
@@ -44,7 +44,7 @@ type Demand struct {
 // Pace sets GOGC and GOMEMLIMIT based on the demand and the process memory limit in bytes (0 for
 // none). It may block on a garbage collection.
 //
-// The cost of a collection depends on the number of objects and pointers, to which the dataset
+// The cost of a GC cycle depends on the number of objects and pointers, to which the dataset
 // contributes little. The headroom for garbage is therefore almost independent of the dataset's
 // size, and of whether the dataset is in slabs or on the heap.
 func (p *Pacer) Pace(d Demand, limit int64) {
