@@ -34,7 +34,7 @@ func (o *sessionOptions) register(flags *flag.FlagSet) {
 	flags.BoolVar(&o.load.Kill, "kill", true, "sessions: kill -9 the master 40% into the run")
 	flags.StringVar((*string)(&o.load.Handover), "handover", string(sessions.HandoverTransfer), fmt.Sprint("sessions: how to replace the master 60% into the run, one of ", sessions.Handovers()))
 	flags.Uint64Var(&o.load.Seed, "seed", 1, "sessions: random seed")
-	flags.DurationVar(&o.p99, "p99", 10*time.Millisecond, "sessions: p99 latency limit for reads and writes, excluding the first second after a kill; 0 disables the check")
+	flags.DurationVar(&o.p99, "p99", 10*time.Millisecond, "sessions: p99 latency limit for reads and writes, excluding disk stalls and the first second after a kill; 0 disables the check")
 }
 
 // measureSessions runs the session workload against a new three-node cluster and prints the report.
