@@ -305,6 +305,35 @@ func TestTranslatedHashesKeepTheirOrder(t *testing.T) {
 	}
 }
 
+// P1: PFCOUNT on a Redis replica caches the estimate in the replica's copy of the sketch, so every
+// change must invalidate it, although the sketch in the store never has one.
+func TestPFAddInvalidatesTheEstimateOfAReplica(t *testing.T) {
+	a, redis := newTestStore(t), testkit.MustDial(t, testkit.StartRedis(t).Addr())
+	w := a.follow()
+	for round := range 3 {
+		add := []string{"PFADD", "direct"}
+		for i := range 3000 { // enough for the dense encoding
+			add = append(add, fmt.Sprint(round, "-", i))
+		}
+		redis.MustDo(t, add...)
+		a.line(t, "PFADD replicated "+strings.Join(add[2:], " "))
+		var effects [][]string
+		for _, args := range a.commands(t, w) {
+			var effect []string
+			for _, arg := range args {
+				effect = append(effect, string(arg))
+			}
+			effects = append(effects, effect)
+		}
+		if _, err := redis.Pipeline(effects...); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := redis.MustDo(t, "PFCOUNT", "replicated"), redis.MustDo(t, "PFCOUNT", "direct"); got.Int() != want.Int() {
+			t.Fatalf("round %d: the replica counts %d elements, want %d", round, got.Int(), want.Int())
+		}
+	}
+}
+
 // P7: If a script changes a key many times, the journal does not keep the intermediate values.
 func TestChangesOfAScriptAreMerged(t *testing.T) {
 	s := newTestStore(t)

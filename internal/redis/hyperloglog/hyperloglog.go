@@ -104,7 +104,8 @@ type Editor interface {
 	Write(offset int, b []byte)
 }
 
-// AddDense is like Sketch.Add for a dense sketch, but writes only the bytes that change.
+// AddDense is like Sketch.Add for a dense sketch, but writes only a few bytes. They always include
+// the stale flag, because PFCOUNT may have cleared it on a Redis replica that repeats the writes.
 func AddDense(sketch Editor, element []byte) {
 	index, rank := locate(element)
 	data := sketch.Bytes()
@@ -115,9 +116,8 @@ func AddDense(sketch Editor, element []byte) {
 	at, flags := headerSize+index/registers*size, data[staleAt]
 	group := [size]byte(data[at:])
 	setRegister(group[:], index%registers, rank)
-	if sketch.Write(at, group[:]); flags&stale == 0 {
-		sketch.Write(staleAt, []byte{flags | stale})
-	}
+	sketch.Write(at, group[:])
+	sketch.Write(staleAt, []byte{flags | stale})
 }
 
 // Merge merges u into the sketch. The sketch itself must already have been added to u.
