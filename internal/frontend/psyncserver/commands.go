@@ -18,16 +18,24 @@ type writer struct {
 	fieldTTLs bool   // the replicas support hash field TTLs
 	lost      bool   // a field TTL was dropped because the replicas do not support field TTLs
 	tooLarge  bool   // a change was omitted because of its size, so the replicas need a full sync
+	repeated  int    // bytes by which the group's effects repeat their keys; see maxRepeated
 
 	effects effects.Writer
 }
 
+// maxRepeated limits the bytes by which the effects of one group repeat their keys. A request names
+// a key only once, so nothing else bounds the product of its length and the number of effects.
+const maxRepeated = 64 << 20
+
 func newWriter(fieldTTLs bool) *writer {
 	w := &writer{db: -1, fieldTTLs: fieldTTLs}
 	w.effects.Emit = func(op effects.Op, args [][]byte) {
-		if op.SetsFieldTTL() && !w.fieldTTLs {
+		switch w.repeated += len(args[0]); {
+		case w.repeated > maxRepeated:
+			w.tooLarge = true
+		case op.SetsFieldTTL() && !w.fieldTTLs:
 			w.lost = true
-		} else {
+		default:
 			w.command(op.String(), args...)
 		}
 	}
@@ -42,7 +50,7 @@ const maxAtomic = 1 << 20
 
 // group appends the commands for one atomic group of changes to dst.
 func (w *writer) group(dst []byte, changes []store.Change) []byte {
-	w.out, w.commands = w.out[:0], 0
+	w.out, w.commands, w.repeated = w.out[:0], 0, 0
 	for i := range changes {
 		w.change(&changes[i])
 	}

@@ -172,7 +172,7 @@ func (s *stream) encode() {
 		}
 		if s.out = s.writer.group(s.out, q.changes); s.writer.tooLarge {
 			s.out = nil
-			s.end("a stream key is too large to send with RESTORE")
+			s.end("a change is too large to send as commands")
 			return
 		}
 		queue[i] = queued{} // release the values

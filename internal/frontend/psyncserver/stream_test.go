@@ -80,3 +80,15 @@ func TestHugeReplacementClosesTheStream(t *testing.T) {
 		t.Errorf("copying the key sent %d bytes", s.mu.backlog.end)
 	}
 }
+
+// P7: every effect repeats its key, so a request of 1 MB could be translated into gigabytes. It
+// causes a full sync instead.
+func TestManyEffectsOnALongKeyCloseTheStream(t *testing.T) {
+	a := newTestStore(t)
+	_, s := idle(a)
+	a.StartJournal(s, func() {}).Release()
+	a.line(t, "BITFIELD "+strings.Repeat("k", 1<<20)+strings.Repeat(" INCRBY u8 0 1", 2*maxRepeated>>20))
+	if s.encode(); !s.mu.ended {
+		t.Errorf("the command was translated into %d bytes", s.mu.backlog.end)
+	}
+}
