@@ -160,9 +160,13 @@ func (e entry) nextHashExpiry() int64 {
 	return collection.Earlier(e.expireTime, e.keys.borrow(e.value).nextFieldExpiry())
 }
 
-// anyExpired reports whether the key or any of its fields has expired by the given time.
+// anyExpired reports whether the key or any of its fields has expired by the given time. The entry
+// must be linked.
 func (e entry) anyExpired(now int64) bool {
-	expiry := e.nextExpiry()
+	expiry := e.expireTime
+	if e.value.hasTTLs() {
+		expiry = e.keys.timers.Deadline(e.ref) // nextExpiry may have to read hundreds of fields
+	}
 	return expiry != 0 && expiry <= now
 }
 

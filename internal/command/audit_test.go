@@ -162,8 +162,9 @@ func (a *audit) load(t *testing.T) {
 	// The largest hash that is searched linearly. Any new field makes it sort its fields.
 	full := strings.Repeat("1", 60) + "%d"
 	a.do(t, append([]string{"HSET", "hash:full"}, numbered(collection.MaxSmallFields, full, full)...)...)
-	// The largest hash that is a single block. Every change copies it.
+	// The largest hash that is a single block. Every change copies it and searches it for TTLs.
 	a.do(t, append([]string{"HSET", "hash:flat"}, numbered(collection.MaxSmallFields, "%d", strings.Repeat("1", 27))...)...)
+	a.do(t, "HEXPIRE", "hash:flat", "1000", "FIELDS", "1", "1")
 	a.do(t, "COPY", "hash:many", "hash:expiring")
 	a.loadStreams(t)
 	a.do(t, append([]string{"HEXPIRE", "hash:expiring", "1000", "FIELDS", "1000"}, numbered(1000, "%d")...)...)
