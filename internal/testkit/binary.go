@@ -50,10 +50,9 @@ func Program(tb testing.TB, dir string) string {
 	return buildOnce(tb, strings.ReplaceAll(dir, "/", "-"), dir, "")
 }
 
-// run executes a command in dir and waits for it to exit.
-func run(dir string, args ...string) error {
+// run executes a command and waits for it to exit.
+func run(args ...string) error {
 	cmd := exec.CommandContext(context.Background(), args[0], args[1:]...) //nolint:gosec // arguments come from tests
-	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", strings.Join(args, " "), err, out)
 	}

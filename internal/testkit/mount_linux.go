@@ -54,10 +54,10 @@ func (d *Disk) mountImage(image string, bytes int64) error {
 		return err
 	}
 	// Reserve no blocks for root and use a small journal, so that nearly all space is usable.
-	if err := run("", "mkfs.ext4", "-q", "-m", "0", "-J", "size=4", image); err != nil {
+	if err := run("mkfs.ext4", "-q", "-m", "0", "-J", "size=4", image); err != nil {
 		return err
 	}
-	if err := run("", "mount", "-o", "loop", image, d.dir); err != nil {
+	if err := run("mount", "-o", "loop", image, d.dir); err != nil {
 		return err
 	}
 	return os.Remove(filepath.Join(d.dir, "lost+found"))

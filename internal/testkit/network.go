@@ -121,7 +121,7 @@ func (n *Network) plug(h *Host) {
 func (h *Host) runTools(tb testing.TB, commands ...[]string) {
 	tb.Helper()
 	for _, c := range commands {
-		if err := h.Do(func() error { return run("", c...) }); err != nil {
+		if err := h.Do(func() error { return run(c...) }); err != nil {
 			tb.Fatal(err)
 		}
 	}

@@ -109,7 +109,7 @@ func needSandbox(tb testing.TB) {
 // runTool runs a system command and fails the test on error.
 func runTool(tb testing.TB, args ...string) {
 	tb.Helper()
-	if err := run("", args...); err != nil {
+	if err := run(args...); err != nil {
 		tb.Fatal(err)
 	}
 }

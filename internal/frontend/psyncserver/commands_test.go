@@ -261,7 +261,7 @@ func TestTranslatedEditsOfLargeValuesAreEquivalent(t *testing.T) {
 	})
 	rnd := testkit.Rand(t)
 	expand := func(template string) (args []string) {
-		for _, arg := range strings.Fields(strings.ReplaceAll(template, "*", strings.Repeat("# ", 100))) {
+		for arg := range strings.FieldsSeq(strings.ReplaceAll(template, "*", strings.Repeat("# ", 100))) {
 			args = append(args, strings.ReplaceAll(arg, "#", strconv.Itoa(1+rnd.IntN(1500))))
 		}
 		return args

@@ -21,7 +21,7 @@ func NewThrottle() *Throttle { return &Throttle{Mono()} }
 // sleeps for as long as the task has run.
 func (t *Throttle) Pause() {
 	if ran := Mono() - t.resumed; ran >= throttleSlice {
-		time.Sleep(min(ran, maxThrottlePause)) //nolint:forbidigo // the delay is the purpose
+		time.Sleep(min(ran, maxThrottlePause))
 		t.resumed = Mono()
 	}
 }
