@@ -51,21 +51,9 @@ type snapshot struct {
 	log    *slog.Logger
 }
 
-// throttledWriter pauses after each write, so that a snapshot does not delay requests.
-type throttledWriter struct {
-	io.Writer
-	throttle *clock.Throttle
-}
-
-// Write implements io.Writer.
-func (w throttledWriter) Write(p []byte) (int, error) {
-	defer w.throttle.Pause()
-	return w.Writer.Write(p)
-}
-
 // Persist writes the state to sink and closes it.
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
-	n, err := writeSnapshot(throttledWriter{sink, clock.NewThrottle()}, s.head, s.frozen)
+	n, err := writeSnapshot(sink, s.head, s.frozen)
 	if err != nil {
 		return errors.Join(fmt.Errorf("writing snapshot: %w", err), sink.Cancel())
 	}

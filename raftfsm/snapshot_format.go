@@ -41,7 +41,7 @@ const (
 
 	blockHeadSize = 9         // kind, length, CRC
 	maxPayload    = 1 << 20   // maximum payload bytes per block
-	blockSize     = 256 << 10 // size of the blocks that are written; each is one step of a throttled snapshot
+	blockSize     = 256 << 10 // size of the blocks that are written
 	maxRecord     = 1 << 30   // maximum bytes per command; real values are far smaller
 	maxRemovals   = 1 << 24   // maximum removal buckets per database
 	maxMembers    = 1 << 12
