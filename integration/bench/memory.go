@@ -56,6 +56,7 @@ const (
 	datasetBytes = 500 << 20
 	keyOverhead  = 120 // approximate bytes per key, which count toward datasetBytes
 	hashFields   = 6
+	idleTime     = 3 * time.Second
 )
 
 // dataset is a number of values whose sizes are spread evenly from 2/3 to 4/3 of a mean. That is a
@@ -67,6 +68,7 @@ type dataset struct {
 
 // measureMemory loads each dataset into a new server of each kind.
 func measureMemory(o options) (r page.Results, err error) {
+	idle := time.Duration(min(o.scale, 1) * float64(idleTime))
 	types := map[string]string{"SET": "strings", "HSET": "hashes", "XADD": "stream entries"}
 	for _, size := range []int{100, 250, 1000, 2500, 5000, 10_000, 20_000, 50_000, 100_000} {
 		for _, command := range []string{"SET", "HSET", "XADD"} {
@@ -76,13 +78,13 @@ func measureMemory(o options) (r page.Results, err error) {
 			d := dataset{command, max(1, o.scaled(datasetBytes)/(size+keyOverhead)), size}
 			m := page.Memory{Type: types[command], Size: size, Count: d.count}
 			err := errors.Join(
-				withHost(o.progress, func(h *host) { m.Holdfast = d.measure(startServer(h, holdfast, o)) }),
-				withHost(o.progress, func(h *host) { m.Redis = d.measure(startServer(h, redis, o)) }),
+				withHost(o.progress, func(h *host) { m.Holdfast = d.measure(startServer(h, holdfast, o), idle) }),
+				withHost(o.progress, func(h *host) { m.Redis = d.measure(startServer(h, redis, o), idle) }),
 			)
 			if err != nil {
 				return r, fmt.Errorf("%s of %d bytes: %w", m.Type, size, err)
 			}
-			fmt.Fprintf(o.progress, "%8d %-14s of %6d bytes: %d MiB, Redis %d MiB\n", d.count, m.Type, size, m.Holdfast>>20, m.Redis>>20)
+			fmt.Fprintf(o.progress, "%8d %-14s of %6d bytes: %d MiB, Redis %d MiB\n", d.count, m.Type, size, m.Holdfast.Busy>>20, m.Redis.Busy>>20)
 			r.Memory = append(r.Memory, m)
 		}
 	}
@@ -90,8 +92,8 @@ func measureMemory(o options) (r page.Results, err error) {
 }
 
 // measure writes every value twice, each time with a random size. It returns the server's resident
-// memory immediately after the last write.
-func (d dataset) measure(s *server) int64 {
+// memory immediately after the last write, and after it has been idle for the given time.
+func (d dataset) measure(s *server, idle time.Duration) page.Resident {
 	const clients, passes = 8, 2
 	pipeline, filler := min(128, 1+256<<10/d.size), strings.Repeat("v", 2*d.size)
 	errs := make([]error, clients)
@@ -109,9 +111,12 @@ func (d dataset) measure(s *server) int64 {
 		})
 	}
 	wg.Wait()
-	resident, err := testkit.ResidentBytes(s.pid)
+	busy, err := testkit.ResidentBytes(s.pid)
 	s.h.must(errors.Join(append(errs, err)...))
-	return resident
+	testkit.Pause(s.h.Context(), idle)
+	later, err := testkit.ResidentBytes(s.pid)
+	s.h.must(err)
+	return page.Resident{Busy: busy, Idle: later}
 }
 
 // write returns the command that writes value i. A stream is trimmed instead of overwritten.

@@ -148,7 +148,8 @@ func TestTablesAndCharts(t *testing.T) {
 	half.Offered = 20_000
 	r.Latency = []Load{loadOf(Holdfast, "SET", 1, 40), half}
 	r.Growth = []Growth{{"a", "grows", [2]int{1000, 4000}, [2]int{}}, {"a", "grows in both", [2]int{1000, 4000}, [2]int{1000, 2000}}}
-	r.Memory = []Memory{{"strings", 100, 5, 3 << 20, 2 << 20}, {"strings", 2500, 7, 4 << 20, 4 << 20}}
+	mib := func(busy, idle int64) Resident { return Resident{busy << 20, idle << 20} }
+	r.Memory = []Memory{{"strings", 100, 5, mib(3, 2), mib(2, 2)}, {"strings", 2500, 7, mib(4, 3), mib(4, 4)}}
 	r.Failover = []Failover{{Holdfast, []int64{900, 100, 200}}, {redis, []int64{2000}}}
 	r.Partition = []Partition{{Holdfast, 10, 0}, {redis, 10, 3}}
 	for _, name := range []string{"latency", "growth", "memory", "failover", "partition"} {
@@ -157,7 +158,7 @@ func TestTablesAndCharts(t *testing.T) {
 	expect(t, r.Tables()+r.summary(),
 		"| SET | 40.0 (35.0–46.0) | 80.0 (70.0–85.0) | 90.0 (88.0–92.0) | **0.50** |", "| 50.0 (50.0–50.0) | **3.00** |",
 		"| 30.0 (30.0–30.0), 1.5 µs | **0.75** |", "the p99 is **2.5 times** the median", "In 1 of 2 cases", "| `grows` after `a` | 1.0 → 4.0 | – |",
-		"| 100 B | **1.50** (3 / 2) |", "| Holdfast | 0.20 s | 0.10 s to 0.90 s |",
+		"| 100 B | **1.50** / 1.00 (2 MiB) |", "| Holdfast | 0.20 s | 0.10 s to 0.90 s |",
 		"executes **2.0 times** as many", "executes **0.50 times** as many, and 0.75 times", "7 sessions of 2.5 kB | 4 MiB |")
 	for name, c := range r.generate().charts {
 		c.title += " <&>"

@@ -122,11 +122,17 @@ type Percentiles struct {
 
 // Memory is the resident memory of both servers with one dataset.
 type Memory struct {
-	Type     string `json:"type"`
-	Size     int    `json:"mean_bytes"`
-	Count    int    `json:"count"`
-	Holdfast int64  `json:"holdfast_bytes"`
-	Redis    int64  `json:"redis_bytes"`
+	Type     string   `json:"type"`
+	Size     int      `json:"mean_bytes"`
+	Count    int      `json:"count"`
+	Holdfast Resident `json:"holdfast"`
+	Redis    Resident `json:"redis"`
+}
+
+// Resident is the resident memory of a server in bytes.
+type Resident struct {
+	Busy int64 `json:"busy_bytes"` // immediately after the last write
+	Idle int64 `json:"idle_bytes"` // a few seconds later
 }
 
 // Growth is the CPU time in nanoseconds of one case, on a small and on a large value.

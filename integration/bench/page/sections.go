@@ -49,8 +49,8 @@ func (r Results) memory(o output, run Run) {
 	p := c.panel("")
 	p.xLabel, p.reference = "mean size of a value (kB)", 1
 	for _, m := range r.Memory {
-		relative := ratio(m.Holdfast, m.Redis)
-		g.set(m.size(), m.Type, fmt.Sprintf("**%.2f** (%s / %s)", relative, mebibytes(m.Holdfast), mebibytes(m.Redis)))
+		relative := ratio(m.Holdfast.Busy, m.Redis.Busy)
+		g.set(m.size(), m.Type, fmt.Sprintf("**%.2f** / %.2f (%s MiB)", relative, ratio(m.Holdfast.Idle, m.Redis.Idle), mebibytes(m.Redis.Busy)))
 		p.points = append(p.points, point{m.Type, ratio(m.Size, 1000), relative})
 	}
 	o.tables["memory"], o.charts["memory"] = g.measured(run), c
@@ -114,7 +114,7 @@ func (r Results) summary() string {
 	row("Acknowledged writes lost in a partition", r.Partition[0].String(), r.Partition[1].String())
 	row("Write outage after a master crash", seconds(spreadOf(r.Failover[0].Millis).median), seconds(spreadOf(r.Failover[1].Millis).median))
 	m := find(r.Memory, func(m Memory) bool { return m.Size == sessionSize })
-	row("Memory per node for "+count(m.Count)+" sessions of "+m.size(), mebibytes(m.Holdfast)+" MiB", mebibytes(m.Redis)+" MiB")
+	row("Memory per node for "+count(m.Count)+" sessions of "+m.size(), mebibytes(m.Holdfast.Busy)+" MiB", mebibytes(m.Redis.Busy)+" MiB")
 	row("Processes", "3", "6")
 	return fmt.Sprintf(lead, durable[0], run.Baseline, durable[1], ordinary[0], ordinary[1]) + g.measured(run)
 }
