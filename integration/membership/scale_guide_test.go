@@ -159,14 +159,19 @@ func testThreeSites(t *testing.T, peersSection, size string) {
 	writeTo(a, b)
 
 	l.transfer(b[0])
-	won := l.nodes[tieBreaker].LogLines("is master:")
+	// A leader can pass on its entries and still lose leadership before it has become the master.
+	elections := func() int {
+		n := l.nodes[tieBreaker]
+		return n.LogLines("is master:") + n.LogLines("new leader failed to commit")
+	}
+	won := elections()
 	l.disconnect(b...)
 	writeTo(a)
 
 	// Site B has missed that write, so only the tie-breaker can win the next election.
 	l.disconnect(a...)
 	writeTo(b)
-	if l.nodes[tieBreaker].LogLines("is master:") == won {
+	if elections() == won {
 		t.Error("site B took over without the tie-breaker winning an election first")
 	}
 
