@@ -80,13 +80,13 @@ func (w *writer) change(c *store.Change) {
 		if w.selectDB(c.DB); c.Other == c.DB {
 			w.command("RENAME", []byte(c.Key), []byte(c.Text))
 		} else {
-			w.command("MOVE", []byte(c.Key), number(int64(c.Other)))
+			w.command("MOVE", []byte(c.Key), effects.Number(c.Other))
 		}
 	case store.FlushedDB:
 		w.selectDB(c.DB)
 		w.command("FLUSHDB")
 	case store.SwappedDBs:
-		w.command("SWAPDB", number(int64(c.DB)), number(int64(c.Other)))
+		w.command("SWAPDB", effects.Number(c.DB), effects.Number(c.Other))
 	case store.Published:
 		name := "PUBLISH"
 		if c.Class == store.ClassShardMessage {
@@ -97,8 +97,6 @@ func (w *writer) change(c *store.Change) {
 		w.libraries(c.Libraries[0], c.Libraries[1])
 	}
 }
-
-func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 
 func (w *writer) append(name string, args ...[]byte) {
 	w.out = append(strconv.AppendInt(append(w.out, '*'), int64(1+len(args)), 10), '\r', '\n')
@@ -115,7 +113,7 @@ func (w *writer) command(name string, args ...[]byte) {
 
 func (w *writer) selectDB(db int) {
 	if w.db != db {
-		w.append("SELECT", number(int64(db)))
+		w.append("SELECT", effects.Number(db))
 		w.db = db
 	}
 }
@@ -147,7 +145,7 @@ func (w *writer) key(key []byte, c *store.Change) {
 	case 0:
 		w.command("PERSIST", key)
 	default:
-		w.command("PEXPIREAT", key, number(c.ExpireTime))
+		w.command("PEXPIREAT", key, effects.Number(c.ExpireTime))
 	}
 }
 
@@ -155,7 +153,7 @@ func (w *writer) key(key []byte, c *store.Change) {
 func (w *writer) value(key []byte, c *store.Change) (expireTime int64) {
 	switch t := c.Value.Type(); {
 	case t == store.TypeString && c.ExpireTime != 0:
-		w.command("SET", key, c.Value.Bytes(), []byte("PXAT"), number(c.ExpireTime))
+		w.command("SET", key, c.Value.Bytes(), []byte("PXAT"), effects.Number(c.ExpireTime))
 		return c.ExpireTime
 	case t == store.TypeString:
 		w.command("SET", key, c.Value.Bytes())
@@ -201,7 +199,7 @@ func (w *writer) hash(key []byte, h collection.Hash) {
 	}
 	for f := range h.All() {
 		if f.ExpireTime != 0 {
-			w.effects.Write(effects.HPExpireAt, key, number(f.ExpireTime), []byte("FIELDS"), []byte("1"), f.Name)
+			w.effects.Write(effects.HPExpireAt, key, f.ExpireArgs()...)
 		}
 	}
 }

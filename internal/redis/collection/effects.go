@@ -57,8 +57,13 @@ func (h *Hash) recordSet(f *Field, old []byte) {
 	case 0:
 		h.t.record(effects.HPersist, []byte("FIELDS"), []byte("1"), f.Name)
 	default:
-		h.t.record(effects.HPExpireAt, effects.Number(f.ExpireTime), []byte("FIELDS"), []byte("1"), f.Name)
+		h.t.record(effects.HPExpireAt, f.ExpireArgs()...)
 	}
+}
+
+// ExpireArgs returns the arguments, after the key, of the HPEXPIREAT that sets the field's TTL.
+func (f *Field) ExpireArgs() [][]byte {
+	return [][]byte{effects.Number(f.ExpireTime), []byte("FIELDS"), []byte("1"), f.Name}
 }
 
 func (z *SortedSet) recordSet(m Member) {
@@ -103,9 +108,13 @@ func recordState(s *Stream) {
 	case want.LastID.Less(want.MaxDeletedID) || want.LastID.Less(s.replayed.MaxDeletedID): // XSETID would fail
 		s.t.stopRecording()
 	default:
-		s.t.record(effects.XSetID, idArg(want.LastID), []byte("ENTRIESADDED"), effects.Number(want.EntriesAdded),
-			[]byte("MAXDELETEDID"), idArg(want.MaxDeletedID))
+		s.t.record(effects.XSetID, want.SetIDArgs()...)
 	}
+}
+
+// SetIDArgs returns the arguments, after the key, of the XSETID that gives a stream this state.
+func (s StreamState) SetIDArgs() [][]byte {
+	return [][]byte{idArg(s.LastID), []byte("ENTRIESADDED"), effects.Number(s.EntriesAdded), []byte("MAXDELETEDID"), idArg(s.MaxDeletedID)}
 }
 
 func recordGroup(s *Stream, g Group) {
@@ -117,8 +126,14 @@ func recordGroup(s *Stream, g Group) {
 		s.t.record(effects.XGroupCreate, g.Name, []byte("0"))
 	}
 	if !found || old.LastID != g.LastID || old.EntriesRead != g.EntriesRead {
-		s.t.record(effects.XGroupSetID, g.Name, idArg(g.LastID), []byte("ENTRIESREAD"), effects.Number(g.EntriesRead))
+		s.t.record(effects.XGroupSetID, g.SetIDArgs()...)
 	}
+}
+
+// SetIDArgs returns the arguments, after the key, of the XGROUP SETID that restores the group's
+// position.
+func (g Group) SetIDArgs() [][]byte {
+	return [][]byte{g.Name, idArg(g.LastID), []byte("ENTRIESREAD"), effects.Number(g.EntriesRead)}
 }
 
 func recordConsumer(s *Stream, group, name []byte) {

@@ -36,10 +36,9 @@ func Create(emit Emit, key []byte, s collection.Stream) {
 	if len(missing) > 0 { // unlike XDEL, this does not affect the greatest deleted ID
 		w.Write(effects.XTrim, key, []byte("MAXLEN"), effects.Number(s.Len()))
 	}
-	w.Write(effects.XSetID, key, state.LastID.Append(nil), []byte("ENTRIESADDED"), effects.Number(state.EntriesAdded),
-		[]byte("MAXDELETEDID"), state.MaxDeletedID.Append(nil))
+	w.Write(effects.XSetID, key, state.SetIDArgs()...)
 	for g := range s.Groups() { // after XSETID, because Redis 8 caps entries-read at entries-added
-		w.Write(effects.XGroupSetID, key, g.Name, g.LastID.Append(nil), []byte("ENTRIESREAD"), effects.Number(g.EntriesRead))
+		w.Write(effects.XGroupSetID, key, g.SetIDArgs()...)
 	}
 	w.Flush()
 }
