@@ -21,7 +21,7 @@ const (
 type eventType int
 
 const (
-	started  eventType = iota // a node was restarted; does not affect the measurements
+	routine  eventType = iota // a restart or a snapshot; does not affect the measurements
 	handover                  // starts measuring the longest gap between replies
 	killed                    // like handover, and also starts a kill window
 )
@@ -94,7 +94,7 @@ func record(h *hdrhistogram.Histogram, d time.Duration) {
 func (c *collector) begin(name string, what eventType, now time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if what != started {
+	if what != routine {
 		c.closeGapLocked(now)
 	}
 	c.mu.events = append(c.mu.events, event{name: name, typ: what, at: now})
@@ -110,7 +110,7 @@ func (c *collector) closeGapLocked(now time.Duration) {
 // gapLocked attributes the time since the last reply of kind k to the most recent handover or kill.
 func (c *collector) gapLocked(k kind, now time.Duration) {
 	for i := len(c.mu.events) - 1; i >= 0; i-- {
-		if e := &c.mu.events[i]; e.typ != started {
+		if e := &c.mu.events[i]; e.typ != routine {
 			e.gap[k] = max(e.gap[k], now-max(c.mu.last[k], e.at))
 			return
 		}

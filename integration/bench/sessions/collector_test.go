@@ -25,7 +25,7 @@ func TestKillWindowIsReportedSeparately(t *testing.T) {
 	} {
 		c := newCollector(0, Options{Duration: 10 * time.Second, Rate: 1})
 		c.begin("kill", killed, 1000*ms)
-		c.begin("back", started, 1500*ms)
+		c.begin("back", routine, 1500*ms)
 		c.answered(read, k.due, k.done)
 		c.unknown(k.due, k.done)
 		if got := c.mu.within[read].TotalCount() == 1; got != k.within || (c.mu.excused == 1) != k.within {
@@ -48,7 +48,7 @@ func TestGapsAfterFaults(t *testing.T) {
 	c.answered(write, 900*ms, 950*ms)
 	c.begin("kill", killed, 1000*ms)
 	c.answered(write, 1000*ms, 1001*ms)
-	c.begin("back", started, 1200*ms)
+	c.begin("back", routine, 1200*ms)
 	c.answered(read, 1000*ms, 1300*ms)
 	c.answered(write, 1000*ms, 1801*ms)
 	c.begin("handover", handover, 5000*ms)

@@ -37,7 +37,8 @@ func (h Handover) check() error {
 }
 
 const (
-	// killAt and handoverAt are the fault times, as fractions of the run.
+	// The times of the events, as fractions of the run.
+	snapshotAt = 0.2
 	killAt     = 0.4
 	handoverAt = 0.6
 	// maxDowntime is the longest time that a killed node stays down. In short runs, the downtime is
@@ -50,6 +51,8 @@ const (
 	// transferTimeout is the timeout for a single RAFT TRANSFER, and also how long to keep retrying
 	// it.
 	transferTimeout = 10 * time.Second
+	// snapshotTimeout is how long a node may take to write a snapshot.
+	snapshotTimeout = time.Minute
 	// queryAttempts is the number of attempts for a query that receives no reply.
 	queryAttempts = 5
 )
@@ -60,10 +63,16 @@ type faults struct {
 	opts    Options
 }
 
-// runFaults injects each fault at its scheduled time and returns after the last one. It starts no
-// new fault once ctx is done.
+// runFaults takes the snapshots and injects each fault at its scheduled time, and returns after the
+// last one. It starts no new fault once ctx is done.
 func runFaults(ctx context.Context, c *testkit.Cluster, col *collector, o Options) error {
 	f := &faults{cluster: c, col: col, opts: o}
+	if err := f.waitUntil(ctx, snapshotAt); err != nil {
+		return err
+	}
+	if err := f.snapshot(); err != nil {
+		return fmt.Errorf("snapshot: %w", err)
+	}
 	if o.Kill {
 		if err := f.waitUntil(ctx, killAt); err != nil {
 			return err
@@ -143,6 +152,17 @@ func (f *faults) waitForReplicas(ctx context.Context) error {
 	})
 }
 
+// snapshot takes a snapshot on each node in turn, because a run may be too short to trigger one.
+func (f *faults) snapshot() error {
+	for _, node := range f.cluster.Nodes {
+		f.col.begin("snapshot on "+node.ID, routine, testkit.Now())
+		if _, err := query(node.Addr(), snapshotTimeout, "SAVE"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // kill kills the master and restarts it after a delay.
 func (f *faults) kill(ctx context.Context) error {
 	node, err := f.master(ctx)
@@ -156,7 +176,7 @@ func (f *faults) kill(ctx context.Context) error {
 }
 
 func (f *faults) restart(node *testkit.Node) error {
-	f.col.begin(node.ID+" restarted", started, testkit.Now())
+	f.col.begin(node.ID+" restarted", routine, testkit.Now())
 	return node.TryStart()
 }
 

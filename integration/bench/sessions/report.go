@@ -168,7 +168,7 @@ func (r *Report) writeEvents(b *strings.Builder) {
 	shown := map[int]bool{}
 	for _, e := range r.events {
 		gaps := "– | –"
-		if e.typ != started {
+		if e.typ != routine {
 			gaps = fmt.Sprintf("%d ms | %d ms", e.gap[read].Milliseconds(), e.gap[write].Milliseconds())
 		}
 		fmt.Fprintf(b, "| %.2f s | %s | %s |\n", (e.at - r.start).Seconds(), e.name, gaps)
