@@ -33,8 +33,8 @@ build: ## build the static release binary, bin/holdfast
 build-faults: ## build bin/holdfast-faults, with fault injection hooks
 	$(BUILD) -tags faults -o bin/holdfast-faults ./cmd/holdfast
 
-up: build ## start a local three-node cluster (OFFSET= shifts the ports)
-	@OFFSET=$(OFFSET) deploy/local.sh up
+up: build ## start a local three-node cluster (OFFSET= shifts the ports; SHARDS= starts several)
+	@OFFSET=$(OFFSET) SHARDS=$(SHARDS) deploy/local.sh up
 
 down: ## stop the local cluster, keeping its data in run/
 	@deploy/local.sh down
@@ -78,7 +78,7 @@ libraries: install-base install-libraries ## test the popular client and session
 	$(TEST) ./integration/clients ./integration/sessions ./store/ownerpath
 
 # Each area is a package in integration/.
-AREAS := chaos clients compat deploy durability failover membership migration operations scale security sessions sim standby
+AREAS := chaos clients compat deploy durability failover membership migration operations scale security sessions sharding sim standby
 PART ?= unit builds fuzz mutants $(AREAS)
 
 test-full: $(addprefix full-,$(PART)) ## run the long tests; PART= selects some (up to 20 minutes each)
@@ -104,7 +104,7 @@ full-sessions: ALSO := ./store/ownerpath
 $(addprefix full-,$(AREAS)): full-%: install-base
 	$(FULL) ./integration/$*/... $(ALSO)
 
-full-clients full-deploy full-migration full-sessions full-standby: install-libraries
+full-clients full-deploy full-migration full-sessions full-sharding full-standby: install-libraries
 full-compat full-migration full-scale: install-oracles
 full-deploy: install-deploy
 full-sessions: install-applications

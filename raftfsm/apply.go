@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/primacy"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // applier applies the units of an entry to the store. It is owned by the FSM goroutine.
@@ -233,8 +235,8 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 		a.tick(tx, u.expired)
 	case unitEviction:
 		a.evict(tx, u.evicted)
-	case unitSessions:
-		a.maintainSessions(tx)
+	case unitMaintenance:
+		a.maintain(tx)
 	case unitEstablish:
 		a.establish(tx, u.establish)
 	case unitMember:
@@ -270,6 +272,9 @@ func (a *applier) finish(tx *store.Tx, c *command.Call, reply resp.Value) resp.V
 // Every node runs the reads too. They count toward the limits, so the writes never take effect
 // without the client receiving what it read.
 func (a *applier) exec(tx *store.Tx, x *unitPayload) resp.Value {
+	if err := command.CheckQueueServed(tx.SlotMap(), x.queue); err != nil {
+		return resp.Err(err)
+	}
 	for i := range x.watch {
 		w := &x.watch[i]
 		if w.DB >= tx.Databases() {
@@ -329,21 +334,29 @@ func (a *applier) evict(tx *store.Tx, keys []store.EvictedKey) {
 	}
 }
 
-func (a *applier) maintainSessions(tx *store.Tx) {
+func (a *applier) maintain(tx *store.Tx) {
 	tx.Begin(0)
 	tx.MaintainSessions()
+	tx.Sweep()
 	if a.tracker != nil {
 		a.tracker.maintained(tx.Events())
 	}
 }
 
 // establish releases the previous master's waiters and initializes a new cluster's system state.
-// It also changes the primacy state where necessary, so that no client is served before that.
+// It also changes the primacy state and the slot map where necessary, so that no client is served
+// before that.
 func (a *applier) establish(tx *store.Tx, e establishment) {
 	tx.Begin(0)
 	a.endWaits(tx, store.WaitID{})
 	if e.restarted {
 		stepPrimacy(tx, primacy.Restarted{})
+	}
+	if tx.System().Incarnation != e.incarnation { // the cluster is new, restored or recovered
+		tx.ChangeSystem(func(s *store.System) { s.Incarnation = e.incarnation })
+		if m := tx.SlotMap(); m != nil || e.sharded {
+			tx.SetSlotMap(cmp.Or(m.Suspend(), new(slotmap.State)))
+		}
 	}
 	if tx.System().ClusterID != "" {
 		return

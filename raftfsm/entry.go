@@ -23,24 +23,24 @@ const Level = command.Level
 const firstLevel = 1
 
 // entryFormat is the encoding version, stored in the first byte of every entry.
-const entryFormat = 3
+const entryFormat = 4
 
 // unitKind identifies the type of a unit. The values are part of the log format.
 type unitKind byte
 
 const (
-	unitCommand   unitKind = 1  // one command
-	unitExec      unitKind = 2  // a transaction, including its reads
-	unitTick      unitKind = 3  // expired keys to remove
-	unitEstablish unitKind = 4  // the first entry of a term
-	unitMember    unitKind = 5  // a node's addresses
-	unitSettings  unitKind = 6  // replicated settings
-	unitLevel     unitKind = 7  // raises the cluster's level to the entry's level
-	unitHealth    unitKind = 8  // the health of all nodes
-	unitEviction  unitKind = 9  // keys to evict
-	unitWait      unitKind = 10 // a blocking command
-	unitEndWaits  unitKind = 11 // cancels waiters
-	unitSessions  unitKind = 12 // a step of background work for session policies
+	unitCommand     unitKind = 1  // one command
+	unitExec        unitKind = 2  // a transaction, including its reads
+	unitTick        unitKind = 3  // expired keys to remove
+	unitEstablish   unitKind = 4  // the first entry of a term
+	unitMember      unitKind = 5  // a node's addresses
+	unitSettings    unitKind = 6  // replicated settings
+	unitLevel       unitKind = 7  // raises the cluster's level to the entry's level
+	unitHealth      unitKind = 8  // the health of all nodes
+	unitEviction    unitKind = 9  // keys to evict
+	unitWait        unitKind = 10 // a blocking command
+	unitEndWaits    unitKind = 11 // cancels waiters
+	unitMaintenance unitKind = 12 // a step of background work for session policies and migrated slots
 )
 
 // unitAfterRead is a flag in the kind of a request that follows an inline read of a string in its
@@ -73,15 +73,17 @@ type entryHeader struct {
 	noMemory, noDisk bool     // see ProposerConfig.Short
 }
 
-// establishment is the payload of an establishing entry. Fields other than node and restarted are
+// establishment is the payload of an establishing entry. The fields from standby on are
 // used only in the cluster's first establishing entry.
 type establishment struct {
-	node      string
-	restarted bool // see ProposerConfig.Restarted
-	standby   bool // see ProposerConfig.Standby
-	clusterID string
-	hashSeed  [2]uint64
-	settings  store.Settings
+	node        string
+	restarted   bool   // see ProposerConfig.Restarted
+	incarnation string // see ProposerConfig.Incarnation
+	sharded     bool   // see ProposerConfig.Sharded
+	standby     bool   // see ProposerConfig.Standby
+	clusterID   string
+	hashSeed    [2]uint64
+	settings    store.Settings
 }
 
 // unitPayload holds the data of every unit kind except unitCommand. It is a separate struct so that
@@ -308,6 +310,7 @@ func appendEstablish(dst []byte, e establishment) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, e.hashSeed[0])
 	dst = binary.LittleEndian.AppendUint64(dst, e.hashSeed[1])
 	dst = appendBool(appendBool(dst, e.restarted), e.standby)
+	dst = appendBool(codec.AppendBytes(dst, e.incarnation), e.sharded)
 	return appendSettings(dst, e.settings)
 }
 
@@ -463,6 +466,7 @@ func (x *entryDecoder) unit(d *decoder) (u unit, err error) {
 		u.establish = establishment{node: d.Text(), clusterID: d.Text()}
 		u.establish.hashSeed = [2]uint64{d.Fixed64(), d.Fixed64()}
 		u.establish.restarted, u.establish.standby = d.upTo(1) == 1, d.upTo(1) == 1
+		u.establish.incarnation, u.establish.sharded = d.Text(), d.upTo(1) == 1
 		u.establish.settings = d.settings()
 	case unitMember:
 		u.member = d.member()
@@ -470,7 +474,7 @@ func (x *entryDecoder) unit(d *decoder) (u unit, err error) {
 		u.settings = d.settings()
 	case unitEviction:
 		u.evicted = d.evictedKeys()
-	case unitLevel, unitSessions:
+	case unitLevel, unitMaintenance:
 	case unitHealth:
 		u.health = d.health()
 	case unitWait, unitEndWaits:

@@ -93,7 +93,7 @@ func encodeUnits(h entryHeader, units []unit) []byte {
 			dst = appendSettings(append(dst, byte(unitSettings)), u.settings)
 		case unitEviction:
 			dst = appendEviction(dst, u.evicted)
-		case unitLevel, unitSessions:
+		case unitLevel, unitMaintenance:
 			dst = append(dst, byte(u.kind))
 		case unitWait:
 			dst = appendCall(appendWait(dst, unitWait, u.wait), &u.cmd, &h)

@@ -197,7 +197,7 @@ func Export(w io.Writer, r io.Reader) error {
 
 // SessionsEntry encodes an entry with one step of background work for session policies.
 func SessionsEntry(timestamp int64) []byte {
-	return append(appendHeader(nil, entryHeader{level: 1, timestamp: timestamp}, 1), byte(unitSessions))
+	return append(appendHeader(nil, entryHeader{level: 1, timestamp: timestamp}, 1), byte(unitMaintenance))
 }
 
 // OwnEntries returns an entry for every kind of unit that the node proposes itself, built to act on
@@ -205,15 +205,15 @@ func SessionsEntry(timestamp int64) []byte {
 func OwnEntries(st *store.Store, timestamp int64, s store.Settings) map[byte][]byte {
 	evicted, _ := store.NewEvictor(st, 1).Choose(timestamp, 1<<62, maxEvicted, defaultSamples)
 	units := map[unitKind][]byte{
-		unitTick:      appendTick(nil, st.Expired(nil, timestamp, maxTickKeys)),
-		unitEviction:  appendEviction(nil, evicted),
-		unitSessions:  {byte(unitSessions)},
-		unitEstablish: appendEstablish(nil, establishment{node: "n1"}),
-		unitEndWaits:  appendWait(nil, unitEndWaits, store.WaitID{Process: 1}),
-		unitMember:    appendMember([]byte{byte(unitMember)}, store.Member{ID: "n1"}),
-		unitSettings:  appendSettings([]byte{byte(unitSettings)}, s),
-		unitLevel:     {byte(unitLevel)},
-		unitHealth:    appendHealth([]byte{byte(unitHealth)}, nil),
+		unitTick:        appendTick(nil, st.Expired(nil, timestamp, maxTickKeys)),
+		unitEviction:    appendEviction(nil, evicted),
+		unitMaintenance: {byte(unitMaintenance)},
+		unitEstablish:   appendEstablish(nil, establishment{node: "n1"}),
+		unitEndWaits:    appendWait(nil, unitEndWaits, store.WaitID{Process: 1}),
+		unitMember:      appendMember([]byte{byte(unitMember)}, store.Member{ID: "n1"}),
+		unitSettings:    appendSettings([]byte{byte(unitSettings)}, s),
+		unitLevel:       {byte(unitLevel)},
+		unitHealth:      appendHealth([]byte{byte(unitHealth)}, nil),
 	}
 	entries := map[byte][]byte{}
 	for kind := unitKind(1); ; kind++ {
@@ -231,4 +231,6 @@ func OwnEntries(st *store.Store, timestamp int64, s store.Settings) map[byte][]b
 }
 
 // MaintainSessions commits a step of background work for the session policies, even if none is due.
-func MaintainSessions(ctx context.Context, p *Proposer) { _ = p.put(ctx, []byte{byte(unitSessions)}) }
+func MaintainSessions(ctx context.Context, p *Proposer) {
+	_ = p.put(ctx, []byte{byte(unitMaintenance)})
+}

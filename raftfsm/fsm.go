@@ -311,7 +311,7 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 		u.Master = x.establish.node
 	case unitMember, unitSettings, unitLevel, unitHealth:
 		u.SystemChanged = true
-	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction, unitSessions:
+	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction, unitMaintenance:
 	}
 	reply, events := f.applier.applyUnit(x, f.timestamp, seed)
 	if !x.isRequest() {
@@ -335,7 +335,7 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 		f.reportSettings(&sys)
 	case unitLevel:
 		f.level.Store(uint64(f.applier.level))
-	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction, unitSessions, unitMember, unitHealth:
+	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction, unitMaintenance, unitMember, unitHealth:
 	}
 	return reply
 }

@@ -73,6 +73,10 @@ type ProposerConfig struct {
 	ClusterID func() string
 	HashSeed  [2]uint64
 	Settings  store.Settings
+	// Incarnation, if not nil, returns the value for store.System.Incarnation.
+	Incarnation func() string
+	// Sharded makes a new or restored cluster serve no slots until it has joined a deployment.
+	Sharded bool
 	// Standby makes a new cluster start fenced; see primacy.Created.
 	Standby bool
 	// Restarted, if set, reports whether the establishing entry ends an outage of the whole
@@ -387,10 +391,14 @@ func (p *Proposer) encodeOps(ops []*op) (data []byte, units int) {
 			expired = append(expired, x.keys...)
 			continue
 		case unitEstablish:
-			data = appendEstablish(data, establishment{
+			e := establishment{
 				node: p.cfg.NodeID, clusterID: p.cfg.ClusterID(), hashSeed: p.cfg.HashSeed, settings: p.cfg.Settings,
-				standby: p.cfg.Standby, restarted: p.cfg.Restarted != nil && p.cfg.Restarted(),
-			})
+				standby: p.cfg.Standby, restarted: p.cfg.Restarted != nil && p.cfg.Restarted(), sharded: p.cfg.Sharded,
+			}
+			if p.cfg.Incarnation != nil {
+				e.incarnation = p.cfg.Incarnation()
+			}
+			data = appendEstablish(data, e)
 			if p.cfg.Health != nil {
 				data = appendHealth(append(data, byte(unitHealth)), p.cfg.Health())
 				units++

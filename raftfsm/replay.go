@@ -251,6 +251,7 @@ func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err e
 		restored, _, _ := primacy.Step(*sys.Primacy, primacy.Restored{}) // never rejected
 		sys.Primacy, sys.Import = &restored, nil
 	}
+	sys.SlotMap = sys.SlotMap.Rewind(target.SlotMap)
 	built := store.New(r.fsm.databases())
 	defer built.Close()
 	built.LoadSystem(sys)

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // Change summarizes the calls of one command by one user after the target time of a Replay.
@@ -22,6 +23,9 @@ type Change struct {
 
 // Eviction is the Change.Command of keys that were evicted.
 const Eviction = "EVICTION"
+
+// Migration is the Change.Command of keys whose slot has migrated to another shard.
+const Migration = "MIGRATION"
 
 // origin identifies a Change.
 type origin struct {
@@ -72,9 +76,10 @@ func (k *pastKey) current() *store.Record {
 // harmless. It needs no knowledge of individual commands.
 type changeTracker struct {
 	opts     ReplayOptions
-	now      func() int64 // cluster time of the current entry
-	system   store.System // as of the target time
-	keys     []*pastKey   // in database order
+	now      func() int64   // cluster time of the current entry
+	system   store.System   // as of the target time
+	slotMap  *slotmap.State // as of the last command
+	keys     []*pastKey     // in database order
 	byName   []map[string]*pastKey
 	changes  map[origin]*trackedChange
 	sessions pastSessions
@@ -88,7 +93,7 @@ type changeTracker struct {
 
 func newChangeTracker(view *store.Frozen, opts ReplayOptions, now func() int64) *changeTracker {
 	t := &changeTracker{
-		opts: opts, now: now, system: view.System(),
+		opts: opts, now: now, system: view.System(), slotMap: view.System().SlotMap,
 		changes: map[origin]*trackedChange{}, scratch: store.New(view.Databases()),
 		sessions: pastSessions{view: view.Sessions(), at: view.Now(), policies: view.System().Policies},
 	}
@@ -96,7 +101,7 @@ func newChangeTracker(view *store.Frozen, opts ReplayOptions, now func() int64) 
 	for db := range view.Databases() {
 		names := map[string]*pastKey{}
 		_ = view.Each(db, func(rec store.Record) error { // never fails
-			if rec.Live(opts.At) && opts.Key(rec.Key) {
+			if rec.Live(opts.At) && opts.Key(rec.Key) && t.system.SlotMap.Holds(slotmap.SlotOf(rec.Key)) {
 				k := &pastKey{Record: rec, index: len(t.keys)}
 				t.keys, names[rec.Key] = append(t.keys, k), k
 			}
@@ -192,6 +197,7 @@ func (t *changeTracker) evicted(events []store.Event) { t.markEvents(t.originOf(
 func (t *changeTracker) markEvents(by origin, events []store.Event) {
 	for _, e := range events {
 		switch {
+		case e.Class == store.ClassFlushed && e.Name == store.EventSlotsReleased: // see slotMapChanged
 		case e.Class == store.ClassFlushed:
 			for _, k := range t.database(e.DB) {
 				t.mark(by, k)
@@ -297,9 +303,26 @@ func (t *changeTracker) finished(tx *store.Tx, c *command.Call, reply resp.Value
 	if t.scriptMistake = false; !reply.IsError() {
 		t.succeeded(c, tx.System().Policies)
 	}
+	if m := tx.SlotMap(); m != t.slotMap {
+		t.slotMapChanged(m)
+	}
 	if tx.Err() != nil {
 		for k, before := range t.amendments {
 			k.amended = before
+		}
+	}
+}
+
+// slotMapChanged withholds the keys of released slots, whose later logouts are in another shard's
+// log.
+func (t *changeTracker) slotMapChanged(m *slotmap.State) {
+	gone := t.slotMap.Held().Minus(m.Held()).Union(m.Released())
+	if t.slotMap = m; gone.IsZero() {
+		return
+	}
+	for _, k := range t.keys {
+		if gone.Contains(slotmap.SlotOf(k.Key)) {
+			t.mark(t.originOf("", Migration), k)
 		}
 	}
 }

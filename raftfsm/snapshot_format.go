@@ -17,6 +17,7 @@ import (
 //	magic, format version
 //	block H: cluster ID, incarnation, index, term, level, clock, databases
 //	block S: system state
+//	blocks M: slot map
 //	blocks P: subscriber counts
 //	block R: shared records
 //	blocks T: the session table of each policy, in order of name
@@ -37,7 +38,7 @@ import (
 // TTLs require Redis 7.4.
 const (
 	snapshotMagic  = "HOLDFAST"
-	snapshotFormat = 3
+	snapshotFormat = 4
 
 	blockHeadSize = 9         // kind, length, CRC
 	maxPayload    = 1 << 20   // maximum payload bytes per block
@@ -51,6 +52,7 @@ const (
 const (
 	blockHeader  byte = 'H'
 	blockSystem  byte = 'S'
+	blockSlotMap byte = 'M'
 	blockTopics  byte = 'P'
 	blockShared  byte = 'R'
 	blockTables  byte = 'T'
@@ -158,6 +160,10 @@ func writeSnapshot(w io.Writer, h snapshotHeader, f *store.Frozen) (int64, error
 	b.write(encodeSnapshotHeader(h))
 	b.begin(blockSystem)
 	b.write(encodeSystem(f.System()))
+	if m := f.System().SlotMap; m != nil {
+		b.begin(blockSlotMap)
+		b.write(codec.AppendBytes(nil, m.Encode()))
+	}
 	writeTopics(b, f.System().Subscriptions)
 	writeShared(b, f.System().Shared)
 	writeTables(b, f.Sessions().Tables())
@@ -265,7 +271,7 @@ func encodeSystem(sys store.System) []byte {
 		dst = codec.AppendBytes(dst, id)
 		dst = appendMember(dst, sys.Members[id])
 	}
-	dst = appendHealth(dst, sys.Health)
+	dst = codec.AppendBytes(appendHealth(dst, sys.Health), sys.Incarnation)
 	return codec.AppendBytes(codec.AppendBytes(dst, sys.Import.Encode()), sys.Primacy.Encode())
 }
 

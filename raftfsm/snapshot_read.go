@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/primacy"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // blockReader reads a snapshot's blocks and returns only data with a valid checksum. No matter what
@@ -276,7 +277,7 @@ func (b *blockReader) readSystem(visit func(sys store.System) error) error {
 		id := d.Text()
 		sys.Members[id] = d.member()
 	}
-	sys.Health = d.health()
+	sys.Health, sys.Incarnation = d.health(), d.Text()
 	var err error
 	if sys.Import, err = store.ParseImport(d.Text()); err != nil {
 		d.Fail()
@@ -285,12 +286,23 @@ func (b *blockReader) readSystem(visit func(sys store.System) error) error {
 		d.Fail()
 	}
 	if b.close(&d, blockSystem) == nil {
-		sys.Subscriptions = b.readTopics()
+		sys.SlotMap, sys.Subscriptions = b.readSlotMap(), b.readTopics()
 	}
 	if b.err != nil {
 		return b.err
 	}
 	return call(visit, sys)
+}
+
+func (b *blockReader) readSlotMap() *slotmap.State {
+	if !b.more(blockSlotMap) {
+		return nil
+	}
+	m, err := slotmap.Parse(b.readBytes(slotmap.MaxBytes))
+	if err != nil {
+		b.fail("malformed slot map")
+	}
+	return m
 }
 
 func (b *blockReader) readTopics() (list *store.Subscriptions) {

@@ -19,7 +19,7 @@ const (
 // beats, and at least once per maxTickInterval. The master proposes removals until no expired keys
 // remain; other nodes do nothing. The beats channel may be nil, but sharing the caller's ticker
 // means that an idle node wakes up less often. RunTicks also drives the background work of session
-// policies.
+// policies, and the removal of migrated keys.
 func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 	timer := time.NewTimer(maxTickInterval)
 	defer timer.Stop()
@@ -32,7 +32,7 @@ func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 		case <-beats:
 		case <-timer.C:
 		}
-		for p.expireCycle(ctx, buf); p.maintainSessions(ctx); {
+		for p.expireCycle(ctx, buf); p.maintain(ctx); {
 			p.expireCycle(ctx, buf)
 		}
 		timer.Reset(maxTickInterval)
@@ -53,11 +53,11 @@ func (p *Proposer) expireCycle(ctx context.Context, buf []store.ExpiredKey) {
 	}
 }
 
-// maintainSessions executes a step of background work for the session policies if one is due, and
-// reports whether it did.
-func (p *Proposer) maintainSessions(ctx context.Context) bool {
+// maintain executes a step of background work if one is due, and reports whether it did.
+func (p *Proposer) maintain(ctx context.Context) bool {
 	f := p.cfg.FSM
-	return p.Established() != 0 && f.cfg.Store.SessionMaintenanceDue(f.Now()) && p.put(ctx, []byte{byte(unitSessions)}) == nil
+	due := p.Established() != 0 && (f.cfg.Store.SweepDue() || f.cfg.Store.SessionMaintenanceDue(f.Now()))
+	return due && p.put(ctx, []byte{byte(unitMaintenance)}) == nil
 }
 
 // ExpireAll removes all keys that have expired, and waits until their removal is applied locally.

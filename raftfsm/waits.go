@@ -49,12 +49,22 @@ func (a *applier) endWaits(tx *store.Tx, id store.WaitID) {
 	}
 }
 
+// redirectWaits releases the waiters whose slot is no longer served.
+func (a *applier) redirectWaits(tx *store.Tx) {
+	for _, id := range tx.RemoveHiddenWaiters() {
+		a.ended = append(a.ended, endedWait{id: id, outcome: command.Replied, reply: resp.Err(resp.ErrSlotMoving)})
+	}
+}
+
 // serve runs the waiters unblocked by the given events and returns the resulting events. As in
 // Redis, keys are served in the order in which they changed, and each key's waiters in FIFO order.
 // Elements that waiters push to other keys are served afterward. Each waiter has its own work
 // budget and is released when it runs, so the number of steps is bounded by the number of waiters.
 // Their replies share one memory limit.
 func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all []store.Event) {
+	if len(events) > 0 && events[0].Name == store.EventSlotsReleased && events[0].Class == store.ClassFlushed {
+		a.store.Update(timestamp, seed, a.redirectWaits)
+	}
 	budget, replies := a.work+serveWork, int64(0)
 	for len(events) > 0 {
 		var next []store.Event

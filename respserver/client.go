@@ -150,7 +150,7 @@ func (c *client) runPipelines() (parked bool) {
 			return true
 		}
 		if c.srv.cfg.Roles != nil {
-			c.state.role = c.srv.cfg.Roles.Role()
+			c.state.role, c.state.adoptionDeadline = c.srv.cfg.Roles.Role(), 0
 		}
 		if !c.lc.begin(c.srv.tick.Load()) {
 			return false

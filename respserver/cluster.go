@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Redis Cluster clients connect through separate ports; see ServeCluster. They see one database and
-// a single shard that owns all slots. Nodes other than the master redirect them with MOVED.
+// Redis Cluster clients connect through separate ports; see ServeCluster. They see one database, and
+// nodes other than the master redirect them with MOVED.
 
 // Shard locates the master for Redis Cluster clients.
 type Shard interface {
@@ -21,10 +21,16 @@ type Shard interface {
 // checkSlot validates the hash slots of a Redis Cluster client's command. It returns an error if
 // the keys span several slots, or a redirection if the command must run on the master.
 func checkSlot(c *client, e *entry, args [][]byte) error {
-	if !c.cluster {
+	if spans := c.srv.spansShards(e.spec); spans && c.tx != nil {
+		return resp.ErrSpansShards
+	} else if spans || !c.cluster {
 		return nil
 	}
 	slot, err := c.slot(e, args)
+	if err == nil && slot != command.NoSlot && !c.state.role.Loading && !c.srv.slotMap().Serves(slot) {
+		c.runSegment()
+		return redirectToShard(c, slot)
+	}
 	if err != nil || slot == command.NoSlot || c.state.role.ActsAsMaster() && !c.seg.inDoubt || c.replicaMayServe(e) {
 		return err
 	}
@@ -49,7 +55,7 @@ func checkClusterRules(c *client, e *entry, args [][]byte) error {
 func (c *client) slot(e *entry, args [][]byte) (int, error) {
 	switch {
 	case !e.isExec:
-		return slotOf(e, args)
+		return c.srv.slotOf(e, args)
 	case c.tx == nil:
 		return command.NoSlot, nil
 	}
@@ -57,11 +63,19 @@ func (c *client) slot(e *entry, args [][]byte) (int, error) {
 }
 
 // slotOf returns the hash slot of a command's keys. A script or command that may access keys
-// without naming any gets slot 0, because a MOVED reply for any slot leads to the master.
-func slotOf(e *entry, args [][]byte) (int, error) {
+// without naming any gets a slot that this shard serves, so that a MOVED reply leads to the master.
+// So does PUBLISH on a removed shard, whose messages no other shard would receive.
+func (s *Server) slotOf(e *entry, args [][]byte) (int, error) {
 	slot, err := e.spec.Slot(args)
-	if slot == command.NoSlot && (e.spec.Do.Script != nil || e.spec.Has(command.FlagImplicitKeys)) {
+	if slot != command.NoSlot {
+		return slot, err
+	}
+	switch m := s.slotMap(); {
+	case e.spec.Do.Script == nil && !e.spec.Has(command.FlagImplicitKeys) && (m == nil || !m.Removed || !e.spec.Publishes()):
+	case m == nil:
 		slot = 0
+	default:
+		slot = m.Served().First()
 	}
 	return slot, err
 }
@@ -88,22 +102,27 @@ func (c *client) movedError(slot int) error {
 }
 
 // redirectReply returns the step's reply for a Redis Cluster client. If the command was rejected
-// because the node is no longer master, the error becomes a redirection.
+// because the node is no longer master or the slot has moved, the error becomes a redirection.
 func (c *client) redirectReply(s *step) resp.Value {
-	if !s.rejected {
+	if !s.reply.IsError() {
 		return s.reply
 	}
-	if text := resp.Error(s.reply.Bytes()); text != resp.ErrReadOnly && text != resp.ErrMasterDown {
+	text := resp.Error(s.reply.Bytes())
+	moved := text == resp.ErrSlotMoving && c.srv.slotMap() != nil
+	if !moved && (!s.rejected || text != resp.ErrReadOnly && text != resp.ErrMasterDown) {
 		return s.reply
 	}
 	slot := command.NoSlot
 	if s.tx != nil {
 		slot = s.tx.slot
 	} else if s.call.entry != nil {
-		slot, _ = slotOf(s.call.entry, s.call.Args) // already validated
+		slot, _ = c.srv.slotOf(s.call.entry, s.call.Args) // already validated
 	}
 	if slot == command.NoSlot {
 		return s.reply
+	}
+	if moved {
+		return resp.Err(redirectToShard(c, slot))
 	}
 	return resp.Err(c.movedError(slot))
 }
@@ -111,7 +130,7 @@ func (c *client) redirectReply(s *step) resp.Value {
 // isRedirect reports whether err has a prefix that Redis Cluster client libraries act on.
 func isRedirect(err error) bool {
 	switch code, _, _ := strings.Cut(err.Error(), " "); code {
-	case "MOVED", "CROSSSLOT", "CLUSTERDOWN":
+	case "MOVED", "CROSSSLOT", "CLUSTERDOWN", "TRYAGAIN":
 		return true
 	}
 	return false

@@ -100,10 +100,7 @@ func (c *client) serveReplica() {
 	c.out.Drain(closeTimeout)
 	ctx, cancel := context.WithCancel(c.lc.ctx)
 	defer cancel()
-	c.srv.mu.Lock()
-	serveCtx := c.srv.mu.serveCtx
-	c.srv.mu.Unlock()
-	defer context.AfterFunc(serveCtx, cancel)()
+	defer context.AfterFunc(c.srv.serveContext(), cancel)()
 	c.lc.beginBlocked()
 	go func() { // stop streaming on CLIENT KILL or when permissions are revoked
 		for {

@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/infoapi"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 type topicKind struct {
@@ -86,6 +87,9 @@ func (k *topicKind) subscribe(c *client, args [][]byte) resp.Value {
 	for _, name := range args[1:] {
 		sub.Subscribe(k.Kind, string(name))
 		k.confirm(c, k.add, bulkCopy(name))
+	}
+	if k.Kind == pubsub.ToShard && !c.srv.slotMap().Serves(slotmap.SlotOf(args[1])) { // it has just moved
+		dropMovedChannels(c)
 	}
 	c.pushes.unregistered = c.srv.cfg.Registered != nil
 	return resp.None

@@ -51,6 +51,7 @@ type Config struct {
 	Roles       topology.Roles
 	Replication topology.Replication
 	Shard       Shard // required by ServeCluster
+	Mesh        Mesh  // may be nil
 	Persist     nodeapi.Persistence
 	Settings    nodeapi.Settings
 	Users       Users           // if nil, Runtime.Users is used

@@ -33,6 +33,9 @@ func (c *client) handle(args [][]byte) {
 		c.queue(&s)
 		return
 	}
+	if e.managesPeer {
+		c.info.managesPeer.Store(true)
+	}
 	if !c.checkArgs(&s) {
 		return
 	}
@@ -60,6 +63,10 @@ func (c *client) lookup(args [][]byte) (*entry, error) {
 func (c *client) route(s *step) {
 	if !s.call.Spec.Has(command.FlagSubscribed) {
 		c.pushes.awaitRegistered()
+	}
+	if c.srv.spansShards(s.call.Spec) {
+		runOnAllShards(c, s)
+		return
 	}
 	switch c.routeOf(s.call.Spec) {
 	case command.RouteLocal:
@@ -208,9 +215,6 @@ func collectsReplies(s *command.Spec) bool {
 // panics, the connection is closed because its state may be inconsistent.
 func (c *client) callLocal(s *step) resp.Value {
 	c.record.Flush() // the command may report statistics, so bring them up to date
-	if s.call.entry.managesPeer {
-		c.info.managesPeer.Store(true)
-	}
 	outer, blockedFor := c.current, c.blockedFor
 	c.current, c.blockedFor = *s, 0
 	started := now()

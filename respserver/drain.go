@@ -34,7 +34,7 @@ func (s *Server) StartDrain() {
 // earlier result of IdleTimes, or nil.
 func (s *Server) WaitDrained(ctx context.Context, quiet time.Duration, seen IdleTimes) bool {
 	return s.awaitClosed(ctx, quiet, seen, func(c *client) bool {
-		return !c.survivesStepDown() || s.drain.clusterClients.Load() && c.info.psync.Load() == nil
+		return !c.survivesStepDown() || s.drain.clusterClients.Load() && c.info.psync.Load() == nil && !c.info.managesPeer.Load()
 	})
 }
 
@@ -212,10 +212,7 @@ func (s *Server) holdIfDraining(sock *clientconn.Socket) bool {
 // server stops. Closing a socket with unread data resets the connection, which could make the
 // client lose the last reply.
 func (s *Server) linger(sock *clientconn.Socket) {
-	s.mu.Lock()
-	serveCtx := s.mu.serveCtx
-	s.mu.Unlock()
-	defer context.AfterFunc(serveCtx, sock.Close)()
+	defer context.AfterFunc(s.serveContext(), sock.Close)()
 	defer time.AfterFunc(s.cfg.LingerTimeout, sock.Close).Stop()
 	sock.Discard() // returns once the socket is closed
 }

@@ -2,6 +2,7 @@ package respserver
 
 import (
 	"context"
+	"time"
 
 	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/store"
@@ -13,6 +14,9 @@ type localState struct {
 	srv  *Server
 	lc   *lifecycle
 	role topology.Role // the node's role at the start of the pipeline
+	// adoptionDeadline is when the pipeline stops waiting for released slots, or 0 if it has not
+	// waited yet.
+	adoptionDeadline time.Duration
 }
 
 // isLinearizable reports whether reads must reflect every write that the master has acknowledged.

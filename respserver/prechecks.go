@@ -132,7 +132,7 @@ func checkInDoubt(c *client, _ *entry, _ [][]byte) error {
 // scripts inside a transaction, because the transaction would run on the master, where the scripts
 // could write.
 func checkReplica(c *client, e *entry, _ [][]byte) error {
-	if c.state.role.ActsAsMaster() || e.spec.Do.Route != command.RouteWrite && c.tx == nil {
+	if c.state.role.ActsAsMaster() || e.spec.Do.Route != command.RouteWrite && c.tx == nil || c.srv.spansShards(e.spec) {
 		return nil
 	}
 	return resp.ErrReadOnly

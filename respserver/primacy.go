@@ -63,8 +63,8 @@ func (k *clientInfo) survivesFence() bool {
 		strings.HasPrefix(name, "holdfast-peer-") || strings.HasPrefix(name, "holdfast-cutover-")
 }
 
-// managesPeer reports whether s is a subcommand of IMPORT or STANDBY.
+// managesPeer reports whether s is a subcommand of IMPORT, STANDBY or SHARD.
 func managesPeer(s *command.Spec) bool {
 	container, _, _ := strings.Cut(s.FullName(), "|")
-	return container == "import" || container == "standby"
+	return container == "import" || container == "standby" || container == "shard"
 }

@@ -142,6 +142,13 @@ func (s *Server) enter(ctx context.Context) {
 	s.tasks.jobs.Go(func() { s.housekeep(jobs) })
 }
 
+// serveContext returns a context that is canceled when the last Serve call ends.
+func (s *Server) serveContext() context.Context {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.serveCtx
+}
+
 // leave unregisters a Serve call. The last call to leave closes all connections and waits for them
 // to finish.
 func (s *Server) leave() {

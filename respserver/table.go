@@ -20,7 +20,7 @@ type entry struct {
 	isCaching   bool // CLIENT CACHING need not wait for earlier commands
 	isTouch     bool // TOUCH updates access statistics even with NO-TOUCH
 	clusterOnly bool // available only to Redis Cluster clients
-	managesPeer bool // a subcommand of IMPORT or STANDBY
+	managesPeer bool // a subcommand of IMPORT, STANDBY or SHARD
 
 	prechecks []precheck
 }

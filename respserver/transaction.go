@@ -49,7 +49,7 @@ const (
 
 // limitErrors lists the errors for limits that are checked when a command is queued and that Redis
 // does not have.
-var limitErrors = []error{resp.ErrEntryTooBig, resp.ErrMemoryLimit, resp.ErrClientAttrTooLong, resp.ErrPrefixTooLong, resp.ErrTooManyPrefixes}
+var limitErrors = []error{resp.ErrEntryTooBig, resp.ErrMemoryLimit, resp.ErrClientAttrTooLong, resp.ErrPrefixTooLong, resp.ErrTooManyPrefixes, resp.ErrSpansShards}
 
 // abort makes EXEC fail because a command was rejected. Libraries often report only the reply to
 // EXEC, so it names the first reason if that is one of limitErrors.

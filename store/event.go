@@ -16,6 +16,9 @@ type Event struct {
 // EventFieldsExpired is the name of the event for hash fields that have expired.
 const EventFieldsExpired = "hexpired"
 
+// EventSlotsReleased is the name of the ClassFlushed event for slots that are no longer served.
+const EventSlotsReleased = "released"
+
 // Event classes, with their notify-keyspace-events letters.
 const (
 	ClassGeneric   Class = 1 << iota // g

@@ -19,7 +19,7 @@ type EvictedKey struct {
 // operates on database v.DB, not on the selected database.
 func (tx *Tx) Evict(v EvictedKey) bool {
 	e := tx.store.dbs[v.DB].keys.findVersion(v.Hash, v.Version)
-	if e.header == nil || tx.defersExpiry() {
+	if e.header == nil || tx.defersExpiry() || tx.store.sys.hides(e.key()) {
 		return false
 	}
 	tx.sessions.accessed(e)
@@ -285,6 +285,9 @@ func (v *Evictor) sample(now int64, n int) bool {
 // consider adds a key to the pool, unless the key was already chosen or the pool is full of better
 // candidates.
 func (v *Evictor) consider(db int, e entry, now int64) {
+	if v.store.sys.hides(e.key()) {
+		return
+	}
 	id := EvictedKey{DB: db, Hash: e.hash, Version: e.version}
 	if _, again := v.chosen[id]; again || slices.ContainsFunc(v.pool, func(s candidate) bool { return s.EvictedKey == id }) {
 		return

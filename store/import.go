@@ -101,6 +101,9 @@ func (r *Reader) Primacy() *primacy.State { return r.store.sys.Primacy }
 func (tx *Tx) SetPrimacy(next *primacy.State) {
 	if !tx.store.sys.Primacy.IsPrimary() && next.IsPrimary() {
 		tx.sessions.promoted()
+		if m := tx.SlotMap(); m != nil { // the peer may have migrated slots
+			tx.SetSlotMap(m.Suspend())
+		}
 	}
 	tx.undo.saveSystem(tx.store.sys)
 	tx.store.sys.Primacy = next
@@ -113,7 +116,13 @@ func (r *Reader) HasPassed(expireTime int64) bool { return expireTime <= r.now &
 
 // defersExpiry reports whether expired keys are kept until the import source deletes them. Reads
 // inside View still hide such keys, as on a Redis replica.
-func (r *Reader) defersExpiry() bool { return r.tx != nil && r.store.sys.Primacy.Replicating() }
+func (r *Reader) defersExpiry() bool { return r.tx != nil && r.tx.Replicating() }
+
+// Replicating reports whether writes come from an import source, a primary cluster or the source of
+// a slot migration, where they have already been executed.
+func (tx *Tx) Replicating() bool { return tx.staging || tx.store.sys.Primacy.Replicating() }
 
 // expired reports whether the entry or any of its fields must be treated as expired.
-func (r *Reader) expired(e entry) bool { return e.anyExpired(r.now) && !r.defersExpiry() }
+func (r *Reader) expired(e entry) bool {
+	return e.anyExpired(r.now) && !r.defersExpiry() && !r.store.sys.pins(e.key())
+}

@@ -34,7 +34,8 @@ const (
 	SwappedDBs // databases DB and Other were swapped
 	// ChangedLibraries means that the function libraries changed from Libraries[0] to Libraries[1].
 	ChangedLibraries
-	Published // Text was published to the channel named by Key; Class is the message class
+	Published      // Text was published to the channel named by Key; Class is the message class
+	ChangedSlotMap // Text is the encoded slot map
 )
 
 // Change is one modification of the data, or a pub/sub message that is delivered in order with the
@@ -53,16 +54,39 @@ type Change struct {
 	Libraries                 [2]*Scripts
 }
 
+// HasKey reports whether the change affects the key named by Key.
+func (c *Change) HasKey() bool { return c.Kind <= MovedKey }
+
+// Memory estimates the bytes that a queued change keeps alive. A small value is a copy, whereas a
+// large one is live anyway unless the key keeps being overwritten.
+func (c *Change) Memory() int64 {
+	const (
+		changeBytes = 256     // excluding the value
+		treeBytes   = 4 << 10 // nominal memory of a replaced multi-block collection
+	)
+	size := int64(changeBytes + len(c.Key) + len(c.Text) + len(c.Effects))
+	switch n := len(c.Value.Bytes()); {
+	case !c.Value.Copied() && !c.Existed:
+		return size
+	case n == 0 && c.Value.Len() > 0:
+		return size + treeBytes
+	default:
+		return size + int64(n)
+	}
+}
+
 // StartJournal returns a frozen view and sends every later change to j until StopJournal is called.
 // It calls begin under the exclusive lock at the time of the freeze. StartJournal may be called
-// repeatedly for the same journal.
+// repeatedly for the same journal. On a shard, the first change is the current slot map.
 func (s *Store) StartJournal(j Journal, begin func()) *Frozen {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !slices.Contains(s.journals, j) {
 		s.journals = append(s.journals, j)
 	}
-	begin()
+	if begin(); s.sys.SlotMap != nil {
+		j.Changed([]Change{slotMapChange(s.sys.SlotMap)})
+	}
 	return s.freeze()
 }
 

@@ -22,7 +22,8 @@ import (
 // Writes are collected and evaluated when their command has finished, so only a command's net
 // effect counts. Expiry and eviction end a session immediately, because the same command may write
 // the key again. A cluster that rejects writes applies only the first two rules, because its keys
-// must stay equal to its peer's.
+// must stay equal to its peer's. For the same reason, a shard only tracks the sessions of staged keys,
+// and gets their tombstones from the migration's source.
 type sessionRules struct {
 	tx      *Tx
 	pending []keyWrite
@@ -73,7 +74,12 @@ func indexed(t *session.Table, e entry) bool {
 	return t.State != session.Indexing || e.position() < t.Cursor
 }
 
-func (x *sessionRules) enforcing() bool { return x.tx.store.sys.Primacy.IsPrimary() }
+func (x *sessionRules) enforcing() bool { return x.tx.store.sys.Primacy.IsPrimary() && !x.tx.staging }
+
+// enforcingOn reports whether the rules may remove e.
+func (x *sessionRules) enforcingOn(e entry) bool {
+	return x.enforcing() && x.tx.store.sys.holds(e.key())
+}
 
 // save must be called before any table is changed.
 func (x *sessionRules) save() {
@@ -114,7 +120,7 @@ func (x *sessionRules) accessed(e entry) {
 		return
 	}
 	if s, found := x.lookup(t, e); !found {
-		if v := x.readOwner(t, e); v.kind == ownerpath.Owned && !x.isLate(t, s.Key, &v) && !x.isBlocked(t, v.owner) {
+		if v := x.readOwner(t, e); v.kind == ownerpath.Owned && !x.isLate(t, e, s.ID, &v) && !x.isBlocked(t, e, v.owner) {
 			x.begin(t, s.Key, v.owner, x.tx.now)
 		}
 	}
@@ -128,18 +134,22 @@ func (x *sessionRules) begin(t *session.Table, key session.Key, owner session.Ow
 
 // end ends the session in e.
 func (x *sessionRules) end(t *session.Table, e entry, s *session.Session, cause session.Cause) {
+	if !x.tx.store.sys.holds(e.key()) {
+		t.Remove(x.edit(1), s)
+		return
+	}
 	if limit := t.Policy.Cap(s.Since, 0); cause == session.Expired && limit != 0 && limit <= x.tx.now {
 		cause = session.MaxAge
 	}
 	t.End(x.edit(1), s, cause)
-	x.addTombstone(t, s.ID, s.Owner, cause)
+	x.addTombstone(t, s.ID.WithSlot(e.key()), s.Owner, cause)
 	if key := e.key(); session.IsRackKey(key) { // a request in flight may be making a copy
 		x.tx.work += sessionHashWork * int64(len(key))
 		x.addTombstone(t, session.RackCopyID(key), s.Owner, cause)
 	}
 }
 
-func (x *sessionRules) addTombstone(t *session.Table, id session.ID, owner session.Owner, cause session.Cause) {
+func (x *sessionRules) addTombstone(t *session.Table, id session.TombstoneID, owner session.Owner, cause session.Cause) {
 	t.AddTombstone(x.edit(1), id, owner, cause, x.tx.now)
 	x.trim(t)
 }
@@ -199,7 +209,7 @@ func (x *sessionRules) fieldsExpired(e entry, ownerField bool) {
 		x.pending = x.pending[:len(x.pending)-1]
 	default:
 		if s, found := x.lookup(t, e); found {
-			if v := x.readOwner(t, e); !x.continues(t, &s, &v) {
+			if v := x.readOwner(t, e); !x.continues(t, e, &s, &v) {
 				x.end(t, e, &s, session.Expired)
 			}
 		}
@@ -269,7 +279,7 @@ func (x *sessionRules) evaluate(w *keyWrite) (began bool) {
 		if v.work > maxOwnerWork && x.enforcing() {
 			x.tx.Abort(resp.ErrSessionValue)
 		}
-		if !found || !x.continues(t, &s, &v) {
+		if !found || !x.continues(t, e, &s, &v) {
 			if found {
 				x.end(t, e, &s, session.Overwritten)
 			}
@@ -285,9 +295,9 @@ func (x *sessionRules) evaluate(w *keyWrite) (began bool) {
 }
 
 // continues reports whether a write of v leaves its key with the same session.
-func (x *sessionRules) continues(t *session.Table, s *session.Session, v *valueOwner) bool {
+func (x *sessionRules) continues(t *session.Table, e entry, s *session.Session, v *valueOwner) bool {
 	if v.kind == ownerpath.Unreadable {
-		return !x.isLate(t, s.Key, v)
+		return !x.isLate(t, e, s.ID, v)
 	}
 	return v.kind == ownerpath.Owned && v.owner == s.Owner
 }
@@ -295,14 +305,14 @@ func (x *sessionRules) continues(t *session.Table, s *session.Session, v *valueO
 // admit applies rules 1 and 3 to a key that holds no session, and returns the session that has
 // begun, if any.
 func (x *sessionRules) admit(t *session.Table, e entry, key session.Key, v *valueOwner) (s session.Session, began bool) {
-	late, owned := x.isLate(t, key, v), v.kind == ownerpath.Owned
+	late, owned := x.isLate(t, e, key.ID, v), v.kind == ownerpath.Owned
 	x.setUnreadable(t, key, v.kind == ownerpath.Unreadable && !late)
 	switch {
 	case late:
 	case !owned:
 		return s, false
-	case x.isBlocked(t, v.owner) || x.evadesMaxAge(t, e, v.owner):
-		x.addTombstone(t, key.ID, v.owner, session.Deleted) // the request may save the session again
+	case x.isBlocked(t, e, v.owner) || x.evadesMaxAge(t, e, v.owner):
+		x.addTombstone(t, key.ID.WithSlot(e.key()), v.owner, session.Deleted) // the request may save the session again
 	default:
 		return x.begin(t, key, v.owner, cmp.Or(x.since, x.tx.now)), true
 	}
@@ -314,7 +324,7 @@ func (x *sessionRules) admit(t *session.Table, e entry, key session.Key, v *valu
 
 // evadesMaxAge reports whether e is a copy that Rack has made of another of the owner's sessions.
 func (x *sessionRules) evadesMaxAge(t *session.Table, e entry, owner session.Owner) bool {
-	if t.Policy.MaxAge == 0 || !x.enforcing() || !session.IsRackKey(e.key()) {
+	if t.Policy.MaxAge == 0 || !session.IsRackKey(e.key()) || !x.enforcingOn(e) {
 		return false
 	}
 	return slices.ContainsFunc(t.Oldest(owner, session.MaxBatch), func(s session.Session) bool {
@@ -324,20 +334,20 @@ func (x *sessionRules) evadesMaxAge(t *session.Table, e entry, owner session.Own
 	})
 }
 
-func (x *sessionRules) isBlocked(t *session.Table, owner session.Owner) bool {
-	return x.enforcing() && t.IsBlocked(owner, x.tx.now)
+func (x *sessionRules) isBlocked(t *session.Table, e entry, owner session.Owner) bool {
+	return t.IsBlocked(owner, x.tx.now) && x.enforcingOn(e)
 }
 
 // isLate reports whether one of the key's tombstones applies to v.
-func (x *sessionRules) isLate(t *session.Table, key session.Key, v *valueOwner) bool {
-	if v.kind == ownerpath.Anonymous && !v.fragment || !x.enforcing() {
+func (x *sessionRules) isLate(t *session.Table, e entry, id session.ID, v *valueOwner) bool {
+	if v.kind == ownerpath.Anonymous && !v.fragment || !x.enforcingOn(e) {
 		return false
 	}
 	x.tx.work += sessionLookupWork
 	if v.kind == ownerpath.Owned {
-		return t.HasTombstone(key.ID, v.owner, x.tx.now)
+		return t.HasTombstone(id.WithSlot(e.key()), v.owner, x.tx.now)
 	}
-	late, examined := t.HasAnyTombstone(key.ID, x.tx.now)
+	late, examined := t.HasAnyTombstone(id.WithSlot(e.key()), x.tx.now)
 	x.tx.work += waiterWork * int64(examined)
 	return late
 }
@@ -471,7 +481,7 @@ func (x *sessionRules) visit(t *session.Table, e entry) {
 	if t.State == session.Indexing && e.linked {
 		t.Keys++
 	}
-	if found && x.cap(t, e, &s) {
+	if found && x.cap(t, e, &s) && !x.tx.store.sys.hides(e.key()) {
 		x.tx.notify(ClassGeneric, "expire", t.Policy.DB, e.key())
 	}
 }

@@ -187,7 +187,7 @@ func (r *Reader) EachSession(p *session.Policy, owner []byte, fn func(s *session
 	defer r.Select(r.db)
 	r.Select(p.DB)
 	t := r.store.sessions.find(p)
-	list := t.Oldest(session.OwnerOf(owner), session.MaxBatch)
+	list := r.store.withoutHidden(t, t.Oldest(session.OwnerOf(owner), session.MaxBatch))
 	r.Spend(sessionLookupWork + sessionHashWork*int64(len(owner)) + sessionRecordWork*int64(len(list)))
 	for i := range list {
 		if e := r.live(r.store.entryOf(t, &list[i])); e != nil {
@@ -209,14 +209,17 @@ func (tx *Tx) RevokeSessions(r *session.Revocation) (ended, remaining int) {
 		x.block(t, owner, *r.Block)
 	}
 	if r.Only != nil {
-		list := x.dropExpired(t, t.WithID(owner, *r.Only))
+		list := x.dropExpired(t, tx.store.withoutHidden(t, t.WithID(owner, *r.Only)))
 		x.endAll(t, list, session.Revoked)
 		return len(list), 0
 	}
 	list := slices.DeleteFunc(t.Oldest(owner, session.MaxBatch+1), func(s session.Session) bool { return !r.Selects(s.ID) })
+	selected := len(list)
+	list = tx.store.withoutHidden(t, list)
+	hidden := selected - len(list)
 	list = x.dropExpired(t, list[:min(len(list), session.MaxBatch)])
 	x.endAll(t, list, session.Revoked)
-	if remaining = t.Count(owner); r.Except != nil {
+	if remaining = t.Count(owner) - hidden; r.Except != nil {
 		remaining -= len(t.WithID(owner, *r.Except))
 	}
 	return len(list), remaining

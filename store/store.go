@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/store/primacy"
 	"github.com/holdfast/holdfast/store/session"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // Store holds the databases and the system state. It is safe for concurrent use. View, Update and
@@ -49,6 +50,7 @@ type published struct {
 	policies atomic.Pointer[session.Policies]
 	imported atomic.Pointer[Import]
 	primacy  atomic.Pointer[primacy.State]
+	slotMap  atomic.Pointer[slotmap.State]
 
 	subscriptions atomic.Pointer[Subscriptions]
 }
@@ -188,7 +190,7 @@ func (s *Store) Update(timestamp int64, seed uint64, fn func(tx *Tx)) []Event {
 func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) []ExpiredKey {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if s.sys.Primacy.Replicating() {
+	if s.sys.Primacy.Replicating() || s.sys.SlotMap.Offline() {
 		return dst // during an import, expiration is left to the import source
 	}
 	first := int(s.views.turn.Add(1) % uint64(len(s.dbs)))
@@ -201,6 +203,9 @@ func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) []ExpiredKey {
 		for ref, expireTime := range keys.timers.Due(now) {
 			if limit == 0 {
 				return dst
+			}
+			if s.sys.pins(keys.entry(ref).key()) {
+				continue
 			}
 			limit--
 			dst = append(dst, ExpiredKey{DB: db, Key: keys.entry(ref).keyString(), ExpireTime: expireTime})

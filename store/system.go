@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/store/primacy"
 	"github.com/holdfast/holdfast/store/session"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // System is the replicated state other than the keys. Its maps are copied on write, so a copy of
@@ -38,6 +39,9 @@ type System struct {
 	// the peer. Both are nil if the cluster has never had a peer.
 	Primacy *primacy.State
 	Import  *Import
+	// Incarnation identifies the cluster and its history. A restore or recovery changes it.
+	Incarnation string
+	SlotMap     *slotmap.State // nil unless the cluster is sharded
 }
 
 // Health is the state of a node as recorded by the master.
@@ -136,6 +140,9 @@ func (s *System) digest(seed uint64) uint64 {
 	}
 	if s.Scripts != nil {
 		sum += s.Scripts.digest(seed)
+	}
+	if text := s.Incarnation + s.SlotMap.Encode(); text != "" {
+		sum += mix(xxh3.HashStringSeed("shard"+text, seed))
 	}
 	if s.Import != nil {
 		sum += mix(xxh3.HashStringSeed(s.Import.Encode(), seed))

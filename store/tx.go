@@ -21,6 +21,7 @@ type Tx struct {
 	held       heldMemory
 	copies     stringCopies
 	journaling bool
+	staging    bool // see Stage
 	changes    []Change
 	merges     merges
 	sessions   sessionRules
@@ -355,6 +356,10 @@ func (tx *Tx) reseed(seed [2]uint64) bool {
 // expire removes e from database db if e has expired, or otherwise removes its expired fields. It
 // records the event and returns e if it still exists.
 func (tx *Tx) expire(db int, e entry) entry {
+	if tx.store.sys.hides(e.key()) { // garbage
+		tx.remove(e)
+		return entry{}
+	}
 	tx.sessions.accessed(e)
 	if e.expired(tx.now) {
 		tx.sessions.ending(e, session.Expired)

@@ -100,6 +100,9 @@ func (p *published) setSystem(sys *System) {
 	if current := sys.Primacy; p.primacy.Load() != current {
 		p.primacy.Store(current)
 	}
+	if current := sys.SlotMap; p.slotMap.Load() != current {
+		p.slotMap.Store(current)
+	}
 	if current := sys.Subscriptions; p.subscriptions.Load() != current {
 		p.subscriptions.Store(current)
 	}
@@ -126,8 +129,8 @@ func (r *Reader) Caller() *acl.User { return r.lastUser.user }
 // CanSeeKey reports whether the user most recently returned by Reader.User may see the name of the
 // given key. It returns true if that user is nil.
 func (r *Reader) CanSeeKey(key string) bool {
-	if r.lastUser.user == nil {
-		return true
+	if hidden := r.store.sys.hides(key); hidden || r.lastUser.user == nil {
+		return !hidden
 	}
 	sees, steps := r.lastUser.user.CanSeeKey(key)
 	r.SpendTime(steps)
@@ -145,8 +148,8 @@ func (f *Frozen) Caller() *acl.User { return f.user }
 
 // CanSeeKey is like Reader.CanSeeKey.
 func (f *Frozen) CanSeeKey(key string) bool {
-	if f.user == nil {
-		return true
+	if hidden := f.system.hides(key); hidden || f.user == nil {
+		return !hidden
 	}
 	sees, _ := f.user.CanSeeKey(key)
 	return sees

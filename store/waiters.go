@@ -163,9 +163,13 @@ func (tx *Tx) RemoveWaiter(id WaitID) bool {
 
 // RemoveWaiters removes the waiters of the given process, or all waiters if process is 0. It
 // returns their IDs in unspecified order.
-func (tx *Tx) RemoveWaiters(process uint64) (removed []WaitID) {
-	for id := range tx.store.waiters.byID {
-		if process == 0 || id.Process == process {
+func (tx *Tx) RemoveWaiters(process uint64) []WaitID {
+	return tx.removeWaiters(func(w *Waiter) bool { return process == 0 || w.ID.Process == process })
+}
+
+func (tx *Tx) removeWaiters(match func(w *Waiter) bool) (removed []WaitID) {
+	for id, w := range tx.store.waiters.byID {
+		if match(w) {
 			removed = append(removed, id)
 		}
 	}

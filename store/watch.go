@@ -1,5 +1,7 @@
 package store
 
+import "github.com/holdfast/holdfast/store/slotmap"
+
 // absent is a version bit that is set if the key does not exist. The remaining bits then hold the
 // number of the last operation before WATCH.
 const absent = 1 << 63
@@ -38,8 +40,11 @@ func (r *Reader) Versions(keys [][]byte) []uint64 {
 // Unchanged reports whether the key is still at the given version, which was obtained from Version.
 // Swapping the database counts as a change. For an absent key, Unchanged may report a spurious
 // change if another key in the same shard was written and removed, or if the database was written
-// to and then flushed.
+// to and then flushed, or if the cluster has adopted any hash slots.
 func (r *Reader) Unchanged(key []byte, version uint64) bool {
+	if m := r.SlotMap(); m != nil && (!m.Serves(slotmap.SlotOf(key)) || version&absent != 0 && version&^absent < m.Adopted) {
+		return false
+	}
 	hash := r.store.seeds.hash(key)
 	if e := r.lookup(hash, key); e != nil {
 		return r.watchVersion(e) == version

@@ -154,7 +154,7 @@ func (s *server) login(ctx context.Context, c *connection, environ []string) err
 	if password == "" && s.user == "" {
 		return nil
 	}
-	_, err := c.do(ctx, "AUTH", cmp.Or(s.user, "default"), password)
+	_, err := c.Do(ctx, "AUTH", cmp.Or(s.user, "default"), password)
 	if err != nil && s.user == "" && strings.Contains(err.Error(), "without any password configured") {
 		return nil // this server has no password; ours was probably meant for another
 	}
@@ -169,9 +169,9 @@ type connection struct {
 	node   localNode
 }
 
-// do sends a command and returns the reply. An error reply is returned as a resp.Error. Canceling
+// Do sends a command and returns the reply. An error reply is returned as a resp.Error. Canceling
 // ctx closes the connection.
-func (c *connection) do(ctx context.Context, args ...string) (resp.Value, error) {
+func (c *connection) Do(ctx context.Context, args ...string) (resp.Value, error) {
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	_, err := c.Write(resp.AppendRequest(nil, args...))
 	if err != nil {

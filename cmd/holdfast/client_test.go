@@ -73,7 +73,7 @@ func ping(t *testing.T, environ []string, args ...string) error {
 		return err
 	}
 	defer c.Close()
-	_, err = c.do(ctx, "PING")
+	_, err = c.Do(ctx, "PING")
 	return err
 }
 

@@ -68,7 +68,7 @@ func (p program) rootCommand() *cobra.Command {
 	root.AddCommand(
 		p.backupCommand(), p.certsCommand(), p.checkConfigCommand(), p.exportCommand(),
 		p.healthcheckCommand(), p.importCommand(), p.recoverCommand(), p.rekeyCommand(),
-		p.restoreCommand(), p.runbookCommand(), p.sessionCommand(), p.standbyCommand(),
+		p.restoreCommand(), p.runbookCommand(), p.sessionCommand(), p.shardCommand(), p.standbyCommand(),
 		p.statusCommand(), p.versionCommand(), completionCommand(), directivesTopic())
 	root.InitDefaultHelpCmd()
 	help, _, _ := root.Find([]string{"help"})

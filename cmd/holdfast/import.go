@@ -242,10 +242,10 @@ func (c *recordStats) report(out io.Writer, path string, data *redisfiles.Data) 
 func (w *writer) target(ctx context.Context) (t target, err error) {
 	// Check up front that the user may run SELECT. If SELECT were denied later, keys would be
 	// written to the wrong database.
-	if _, err := w.conn.do(ctx, "SELECT", "0"); err != nil {
+	if _, err := w.conn.Do(ctx, "SELECT", "0"); err != nil {
 		return t, err
 	}
-	config, err := w.conn.do(ctx, "CONFIG", "GET", "databases", "proto-max-bulk-len")
+	config, err := w.conn.Do(ctx, "CONFIG", "GET", "databases", "proto-max-bulk-len")
 	if err != nil {
 		return t, err
 	}
@@ -260,12 +260,12 @@ func (w *writer) target(ctx context.Context) (t target, err error) {
 			t.maxBytes = n
 		}
 	}
-	keys, err := w.conn.do(ctx, "INFO", "keyspace")
+	keys, err := w.conn.Do(ctx, "INFO", "keyspace")
 	if err != nil {
 		return t, err
 	}
 	t.hasKeys = strings.Contains(string(keys.Bytes()), ":keys=")
-	now, err := w.conn.do(ctx, "TIME")
+	now, err := w.conn.Do(ctx, "TIME")
 	if err != nil {
 		return t, err
 	}

@@ -58,7 +58,7 @@ func (s *server) doOnMaster(ctx context.Context, environ []string, args ...strin
 		return resp.None, err
 	}
 	defer c.Close()
-	return c.do(ctx, args...)
+	return c.Do(ctx, args...)
 }
 
 // dialMaster locates the master by querying s and connects to it. If s knows no master, the
@@ -94,7 +94,7 @@ type nodeRole struct {
 // role returns the role of the connected node. The master of a cluster that rejects writes answers
 // ROLE as a replica of the cluster's peer, so only INFO can tell it from a real replica.
 func (c *connection) role(ctx context.Context) (r nodeRole, err error) {
-	reply, err := c.do(ctx, "ROLE")
+	reply, err := c.Do(ctx, "ROLE")
 	if err != nil {
 		return r, err
 	}
@@ -107,7 +107,7 @@ func (c *connection) role(ctx context.Context) (r nodeRole, err error) {
 		r.master = true
 		return r, nil
 	}
-	if reply, err = c.do(ctx, "INFO", "replication"); err != nil {
+	if reply, err = c.Do(ctx, "INFO", "replication"); err != nil {
 		return r, err
 	}
 	info := map[string]string{}

@@ -33,7 +33,7 @@ func openLog(ctx context.Context, conn *connection) (*remoteLog, error) {
 
 // fetch reads a batch of entries starting at index and returns the commit index.
 func (r *remoteLog) fetch(index uint64) (last uint64, err error) {
-	reply, err := r.conn.do(r.ctx, "RAFT", "READ", strconv.FormatUint(index, 10))
+	reply, err := r.conn.Do(r.ctx, "RAFT", "READ", strconv.FormatUint(index, 10))
 	if err != nil {
 		return 0, err
 	}
@@ -97,7 +97,7 @@ type remoteSnapshot struct {
 }
 
 func (s *remoteSnapshot) next() error {
-	reply, err := s.log.conn.do(s.log.ctx, "RAFT", "READ", "STATE", strconv.FormatInt(s.offset, 10))
+	reply, err := s.log.conn.Do(s.log.ctx, "RAFT", "READ", "STATE", strconv.FormatInt(s.offset, 10))
 	if err != nil {
 		return fmt.Errorf("read snapshot: %w", err)
 	}

@@ -109,7 +109,7 @@ func (p program) fetchStatus(ctx context.Context, s *server, timeout time.Durati
 		return nil, err
 	}
 	defer conn.Close()
-	reply, err := conn.do(ctx, "RAFT", "STATUS", "JSON")
+	reply, err := conn.Do(ctx, "RAFT", "STATUS", "JSON")
 	if replyErr, ok := errors.AsType[resp.Error](err); ok && strings.HasPrefix(string(replyErr), "ERR ") {
 		return nil, fmt.Errorf("not a Holdfast node: %w", replyErr)
 	}

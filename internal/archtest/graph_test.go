@@ -7,6 +7,7 @@ var layers = [][]string{
 	public,
 	{"internal/node"},
 	{"internal/ops"},
+	{"internal/sharding"},
 	{"internal/migrate"},
 	{"internal/ha"},
 	{"respserver", "sentinelapi"},
@@ -69,7 +70,7 @@ var light = []string{
 var core = []string{
 	"internal/command", "internal/ha/mastership", "internal/redis/acl", "internal/redis/collection",
 	"internal/redis/effects", "internal/redis/lua", "internal/redis/resp", "internal/redis/script",
-	"internal/sys/detmath", "store", "ttl",
+	"internal/sys/detmath", "store", "store/slotmap", "ttl",
 }
 
 // forbiddenInCore lists imports that would make results differ between nodes.

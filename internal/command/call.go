@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
@@ -95,6 +96,9 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 	if err := c.permit(r.User(c.User), r.HasUsers(), &r.Meter); err != nil {
 		return resp.Err(err)
 	}
+	if err := c.CheckServed(r.SlotMap()); err != nil {
+		return resp.Err(err)
+	}
 	r.Select(c.DB)
 	r.SetNoTouch(c.NoTouch)
 	return c.run(r, nil, o)
@@ -172,7 +176,7 @@ func (c *Call) abortAtLimit(r *store.Reader, err resp.Error) {
 	switch err {
 	case resp.ErrWork: // the meter knows whether work or memory has run out
 		r.Spend(max(r.Left()+1, 0))
-	case resp.ErrFunctionsFull, resp.ErrLibraryLimit, resp.ErrTooManyUsers, resp.ErrStreamName:
+	case resp.ErrFunctionsFull, resp.ErrLibraryLimit, resp.ErrTooManyUsers, resp.ErrStreamName, resp.ErrFlushMigrating:
 		r.Abort(err)
 	case resp.ErrTooBig: // the parser rejects sizes beyond Redis's own maximum
 		if c.Spec.Do.Check(c.Args) == nil {
@@ -242,7 +246,7 @@ func (c *Call) write(tx *store.Tx, o Observer, begin func(db int)) (reply resp.V
 	if err := c.permit(tx.User(c.User), tx.HasUsers(), &tx.Meter); err != nil {
 		return resp.Err(err)
 	}
-	if err := c.Admit(&tx.Reader); err != nil {
+	if err := cmp.Or(c.CheckServed(tx.SlotMap()), c.Admit(&tx.Reader)); err != nil {
 		return resp.Err(err)
 	}
 	tx.SetNoTouch(c.NoTouch)
@@ -325,6 +329,9 @@ type Watched struct {
 
 // Read executes a read-only transaction. If it exceeds a limit, the reply is an EXECABORT error.
 func (x *Exec) Read(r *store.Reader, o Observer) resp.Value {
+	if err := CheckQueueServed(r.SlotMap(), x.Queue); err != nil {
+		return resp.Err(err)
+	}
 	for i := range x.Watch {
 		w := &x.Watch[i]
 		if w.DB >= r.Databases() {

@@ -17,7 +17,7 @@ func databaseSpecs() []*Spec {
 			Do:      Reads(parseNone, dbSize),
 		},
 		{
-			Name: "flushdb", Arity: -1, Since: "1.0.0", Tips: allShards("all_succeeded"), Complexity: flushing,
+			Name: "flushdb", Arity: -1, Flags: FlagFlushes, Since: "1.0.0", Tips: allShards("all_succeeded"), Complexity: flushing,
 			Summary: "Deletes every key in the selected database.", Syntax: "[ASYNC | SYNC]",
 			Do: Writes(parseFlushMode(1, resp.ErrSyntax), func(tx *store.Tx, _ none) resp.Value {
 				tx.Flush(tx.DB())
@@ -25,7 +25,7 @@ func databaseSpecs() []*Spec {
 			}),
 		},
 		{
-			Name: "flushall", Arity: -1, Since: "1.0.0", Tips: allShards("all_succeeded"), Complexity: flushing,
+			Name: "flushall", Arity: -1, Flags: FlagFlushes, Since: "1.0.0", Tips: allShards("all_succeeded"), Complexity: flushing,
 			Summary: "Deletes every key in every database.", Syntax: "[ASYNC | SYNC]",
 			Do: Writes(parseFlushMode(1, resp.ErrSyntax), func(tx *store.Tx, _ none) resp.Value {
 				tx.FlushAll()

@@ -122,13 +122,17 @@ const effectsWork = 200 * store.WorkPerMilli
 // applyEffects applies encoded effects. If one fails, all are undone. Effects that exceed the limit
 // have already been executed by the source, so the importer must transfer them in some other way.
 func (sc *ScriptContext) applyEffects(args [][]byte) error {
+	return sc.eachEffect(args, sc.applyEffect)
+}
+
+func (sc *ScriptContext) eachEffect(args [][]byte, apply func(e *Effect) error) error {
 	sc.r.Extend(effectsWork)
 	sc.r.Memory.Extend(effectsWork)
 	sc.r.Memory.EndCommand() // each effect is a command of its own
 	for len(args) > 0 {
 		e, rest, err := decodeEffect(args)
 		if err == nil {
-			err = sc.applyEffect(&e)
+			err = apply(&e)
 		}
 		if err != nil {
 			sc.tx.Undo()
@@ -163,6 +167,8 @@ func (sc *ScriptContext) applyEffect(e *Effect) error {
 	}
 	spec, err := sc.outer.Spec.table.Lookup(e.Args)
 	switch {
+	case string(e.Args[0]) == SlotMapEffect:
+		return sc.followSlotMap(e)
 	case spec == nil || spec.Level > sc.r.Level(): // other nodes may not support it
 		return resp.ImportUnknown.With(string(e.Args[0]))
 	case err != nil:

@@ -293,7 +293,7 @@ func loadValue(tx *store.Tx, kind rdb.Kind, elements iter.Seq[*rdb.Element]) (v 
 		unique = hash.Load(mapped(elements, func(e *rdb.Element) collection.Field {
 			return collection.Field{Name: e.Name, Value: e.Value, ExpireTime: e.ExpireTime}
 		}))
-		if !tx.Primacy().Replicating() {
+		if !tx.Replicating() {
 			hash.Expire(tx.Now())
 		}
 		return store.CollectionValue(store.TypeHash, hash.Body()), unique

@@ -68,6 +68,8 @@ func primacySet(sc *ScriptContext, args [][]byte) resp.Value {
 	switch {
 	case string(args[1]) != strconv.FormatUint(current.Version, 10):
 		return resp.Err(resp.ErrImportChanged)
+	case sc.r.SlotMap().Joined() && next.Peer.Kind.IsRedis():
+		return resp.Err(resp.ErrShardImport)
 	case current.Writable() && next.Replicating() && sc.hasData(): // a client may just have written
 		return resp.Err(resp.ErrImportNotEmpty)
 	}

@@ -35,7 +35,7 @@ var _ script.Host = (*ScriptContext)(nil)
 
 func newScriptContext(c *Call, r *store.Reader, tx *store.Tx, o Observer) *ScriptContext {
 	sc := &ScriptContext{r: r, tx: tx, outer: c, observer: o, db: c.DB}
-	if c.ClusterMode {
+	if c.ClusterMode || r.SlotMap() != nil {
 		sc.slot, _ = c.Spec.Slot(c.Args) // the client's node has already rejected cross-slot keys
 	}
 	return sc
@@ -114,7 +114,7 @@ func (sc *ScriptContext) resolve(c *Call) error {
 		return sc.checkWritable()
 	case c.LowMemory && spec.Has(FlagDenyOOM):
 		return resp.ErrOOM
-	case sc.outer.ClusterMode:
+	case sc.outer.ClusterMode, sc.r.SlotMap() != nil && sc.outer.User != "":
 		return sc.checkSlot(c)
 	}
 	return nil
@@ -133,7 +133,7 @@ func (sc *ScriptContext) checkWritable() error { return CheckWritable(sc.r.Prima
 // checkSlot returns an error if cluster mode does not allow the script to make the call c.
 func (sc *ScriptContext) checkSlot(c *Call) error {
 	slot, err := c.Spec.Slot(c.Args)
-	if err != nil {
+	if err != nil || slot != NoSlot && !sc.r.SlotMap().Serves(slot) {
 		return resp.ErrScriptNonLocalKey
 	}
 	if !sc.anySlot {
@@ -144,7 +144,7 @@ func (sc *ScriptContext) checkSlot(c *Call) error {
 	if c.Spec.ClusterCheck != nil {
 		return c.Spec.ClusterCheck(c.Args)
 	}
-	return nil
+	return c.CheckServed(sc.r.SlotMap())
 }
 
 // permit checks that the script's user may make the call. If not, it notifies o and returns an

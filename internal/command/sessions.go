@@ -19,6 +19,13 @@ const (
 	sessionDryRunName = "session|dryrun"
 )
 
+const revokeSyntax = "name owner [ID id | EXCEPT id] [BLOCK seconds]"
+
+// hideFrom returns a Spec.Secret function that redacts argument first and all later ones.
+func hideFrom(first int) func([][]byte, int) bool {
+	return func(_ [][]byte, i int) bool { return i >= first }
+}
+
 // SessionSpecs returns the SESSION command. See docs/guides/session-policies.md.
 func SessionSpecs() []*Spec {
 	const scope = "PREFIX prefix [IDLENGTH len] [OWNER path [OWNER path ...]]"
@@ -26,7 +33,7 @@ func SessionSpecs() []*Spec {
 		Name: "session", Arity: -2, Since: "1.0.0", Newer: true, Complexity: "Depends on subcommand.",
 		Summary: "Manages session policies, and lists or revokes a user's sessions.",
 	}
-	hideOwner := func(_ [][]byte, i int) bool { return i >= 3 }
+	hideOwner := hideFrom(3)
 	container.Sub = []*Spec{
 		{
 			Name: "policy", Arity: -3, Flags: FlagAdmin, Complexity: "O(1); existing keys are indexed in the background",
@@ -45,7 +52,7 @@ func SessionSpecs() []*Spec {
 			Do: Reads(parseRevocation, listSessions),
 		},
 		{
-			Name: "revoke", Arity: -4, Flags: FlagImplicitKeys, Complexity: "O(log N) for each session ended", Syntax: "name owner [ID id | EXCEPT id] [BLOCK seconds]",
+			Name: "revoke", Arity: -4, Flags: FlagImplicitKeys, Complexity: "O(log N) for each session ended", Syntax: revokeSyntax,
 			Summary: "Ends up to 1,000 sessions of an owner. Returns the number ended, the number remaining, and the number of unreadable keys.", Secret: hideOwner,
 			Do: Writes(parseRevocation, revokeSessions),
 		},
@@ -87,6 +94,9 @@ func policyOptions(args [][]byte) (options []string) {
 func setPolicy(tx *store.Tx, p *session.Policy) error {
 	if !tx.HasUsers() { // PutShared would initialize them without the configured password
 		return resp.ErrLoading
+	}
+	if p.MaxPerOwner != 0 && tx.SlotMap() != nil {
+		return resp.ErrShardMaxPerOwner
 	}
 	if err := tx.PutShared(store.PolicyRecord(p)); err != nil {
 		return err
@@ -130,7 +140,7 @@ func listPolicies(tx *store.Tx) resp.Value {
 // Revocation returns the sessions that c selects if it is a valid call of SESSION REVOKE, and nil
 // otherwise. The result aliases c.Args.
 func (c *Call) Revocation() *session.Revocation {
-	if c.Spec.acl != acl.Lookup(sessionRevokeName) {
+	if c.Spec.acl != acl.Lookup(sessionRevokeName) && c.Spec.acl != acl.Lookup(shardRevokeName) {
 		return nil
 	}
 	r, _ := parseRevocation(c.Args)
@@ -232,9 +242,14 @@ func revokeSessions(tx *store.Tx, op *session.Revocation) resp.Value {
 		return resp.Err(err)
 	}
 	ended, remaining := tx.RevokeSessions(op)
+	return RevokeReply(int64(ended), int64(remaining), tx.PolicyStats(p).Unreadable)
+}
+
+// RevokeReply returns the reply to SESSION REVOKE.
+func RevokeReply(ended, remaining, unreadable int64) resp.Value {
 	return resp.Map(
-		resp.BulkString("ended"), resp.Int(int64(ended)), resp.BulkString("remaining"), resp.Int(int64(remaining)),
-		resp.BulkString("unreadable"), resp.Int(tx.PolicyStats(p).Unreadable),
+		resp.BulkString("ended"), resp.Int(ended), resp.BulkString("remaining"), resp.Int(remaining),
+		resp.BulkString("unreadable"), resp.Int(unreadable),
 	)
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // Slots match those of redis-server, including for keys with hash tags.
@@ -15,7 +16,7 @@ func TestSlotsMatchRedis(t *testing.T) {
 		"": 0, "123456789": 12739, "foo": 12182, "bar": 5061, "somekey": 11058, "foo{hash_tag}": 2515, "bar{hash_tag}": 2515,
 		"hash_tag": 2515, "{}foo": 9500, "foo{}{bar}": 8363, "foo{{bar}}zap": 4015, "{bar": 4015, "foo{bar}{zap}": 5061, "foo{bar": 15278,
 	} {
-		if got := command.SlotOf([]byte(key)); got != want {
+		if got := slotmap.SlotOf(key); got != want {
 			t.Errorf("%q is in slot %d, want %d", key, got, want)
 		}
 	}

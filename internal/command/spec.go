@@ -61,8 +61,10 @@ const (
 	// its reply is lazy (see resp.Lazy). COMMAND does not show this flag.
 	FlagLazy
 	// FlagImplicitKeys marks a command that finds its keys through an index. Replicas redirect
-	// Redis Cluster clients as if it named a key. COMMAND does not show this flag.
+	// Redis Cluster clients as if it named a key, and a shard sends it to all shards. COMMAND does
+	// not show this flag.
 	FlagImplicitKeys
+	FlagFlushes // deletes all keys of a database; COMMAND does not show this flag
 )
 
 // KeyFlags describes how a command accesses a key. The flags are named as in Redis.
@@ -146,6 +148,8 @@ type Spec struct {
 	// even though their keys are in one slot.
 	ClusterCheck func(args [][]byte) error
 
+	// Refuse, if not nil, may return a more helpful error for a subcommand that is not in Sub.
+	Refuse func(sub []byte) error
 	// Secret, if not nil, reports whether argument i may be a password and must be redacted.
 	Secret func(args [][]byte, i int) bool
 

@@ -328,7 +328,7 @@ func xclaim(tx *store.Tx, op claimOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	op.imported = tx.Primacy().Replicating()
+	op.imported = tx.Replicating()
 	if c.group.LastID.Less(op.lastID) {
 		if op.imported && c.isDelivery(&op) {
 			c.group.EntriesRead = countersOf(&c.Stream, c.FirstID()).readThrough(&c.group, op.lastID)

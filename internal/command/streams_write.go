@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/store/primacy"
 )
 
 func streamWriteSpecs() []*Spec {
@@ -394,11 +393,11 @@ func xsetid(tx *store.Tx, op xsetidOp) resp.Value {
 		state.EntriesAdded = old.EntriesAdded
 	}
 	// A primary cluster also replicates a zero; see recordState in package collection.
-	if p := tx.Primacy(); !p.Replicating() || p.Peer.Kind != primacy.Holdfast {
+	if p := tx.Primacy(); !tx.Replicating() || p != nil && p.Peer.Kind.IsRedis() {
 		state.MaxDeletedID = cmp.Or(state.MaxDeletedID, old.MaxDeletedID)
 	}
 	switch {
-	case state.LastID.Less(old.MaxDeletedID) && !tx.Primacy().Replicating(): // a Redis 7.0 source allows it
+	case state.LastID.Less(old.MaxDeletedID) && !tx.Replicating(): // a Redis 7.0 source allows it
 		return resp.Err(resp.ErrBelowMaxDeleted)
 	case s.SearchAfter(state.LastID) < s.Len():
 		return resp.Err(resp.ErrBelowTop)

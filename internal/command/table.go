@@ -142,7 +142,7 @@ func (t *Table) Lookup(args [][]byte) (*Spec, error) {
 	if s.subs != nil && len(args) > 1 {
 		container := s
 		if s = container.sub(args[1]); s == nil {
-			return nil, resp.UnknownSubcommand(container.Name, args[1])
+			return nil, container.unknownSub(args[1])
 		}
 	} else if s.Do.Route == 0 {
 		return s, resp.Arity(s.Name)
@@ -162,6 +162,13 @@ func (t *Table) find(args [][]byte) *Spec {
 func (s *Spec) sub(name []byte) *Spec {
 	var buf [maxName]byte
 	return s.subs[string(fold(&buf, name))]
+}
+
+func (s *Spec) unknownSub(name []byte) (err error) {
+	if s.Refuse != nil {
+		err = s.Refuse(name)
+	}
+	return cmp.Or[error](err, resp.UnknownSubcommand(s.Name, name))
 }
 
 // fold writes name to buf in lower case. It returns nil if name is too long.

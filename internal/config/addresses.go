@@ -133,9 +133,12 @@ func (c *Config) AdvertisedTLS() (data, sentinel int) {
 	return data, sentinel
 }
 
+// ClusterOnly reports whether the data port treats all clients as Redis Cluster clients.
+func (c *Config) ClusterOnly() bool { return c.ClusterEnabled || c.Sharded }
+
 // ClusterPorts returns the plaintext and TLS ports for Redis Cluster clients. A disabled port is 0.
 func (c *Config) ClusterPorts() (plain, secure int) {
-	if c.ClusterEnabled && c.ClusterClientPort == 0 && c.ClusterClientTLSPort == 0 {
+	if c.ClusterOnly() && c.ClusterClientPort == 0 && c.ClusterClientTLSPort == 0 {
 		return c.Port, c.TLS.Port
 	}
 	return c.ClusterClientPort, c.ClusterClientTLSPort

@@ -53,6 +53,7 @@ type Config struct {
 
 	// Redis Cluster clients.
 	ClusterEnabled                          bool // the data port serves only cluster clients
+	Sharded                                 bool // implies ClusterEnabled
 	ClusterClientPort, ClusterClientTLSPort int  // dedicated ports, 0 for none
 	// ClusterAnnounceIP is the advertised host; "" selects the data port's host.
 	// ClusterAnnounceHostname is an additional name. ClusterEndpoint determines which of these two

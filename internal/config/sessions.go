@@ -69,6 +69,9 @@ func policyLines(list session.Policies) (lines [][]string) {
 func (c *Config) validatePolicies() error {
 	var errs []error
 	for _, p := range c.SessionPolicies {
+		if c.Sharded && p.MaxPerOwner != 0 {
+			errs = append(errs, fmt.Errorf(`%s %s: MAXPEROWNER cannot be combined with "sharded"`, sessionPolicy, p.Name))
+		}
 		if p.DB >= c.Databases {
 			errs = append(errs, fmt.Errorf(`%s %s: DB must be less than "databases" (%d)`, sessionPolicy, p.Name, c.Databases))
 		}

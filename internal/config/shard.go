@@ -9,8 +9,7 @@ const (
 	EndpointUnknown  = "unknown-endpoint"
 )
 
-// shardDirectives configure the Redis Cluster interface, which presents the nodes as a single
-// shard.
+// shardDirectives configure the Redis Cluster interface.
 var shardDirectives = []Directive{
 	{
 		Name: "cluster-client-port", Group: groupShard, Default: "0",
@@ -31,6 +30,13 @@ var shardDirectives = []Directive{
 		Long: "Intended for reusing the config files of a Redis Cluster. When enabled, even clients without cluster support receive MOVED from replicas and can use only one database. " +
 			"A new node also needs `peers`, `join` or `replicaof`, or `node-id` if it is the first or only node.",
 		kind: boolKind(func(c *Config) *bool { return &c.ClusterEnabled }),
+	},
+	{
+		Name: "sharded", Group: groupShard, Default: "no",
+		Short: "Let the cluster be one of several shards.",
+		Long: "Implies `cluster-enabled`. A cluster that is bootstrapped or restored with this directive serves no keys until `holdfast shard` assigns slots to it. " +
+			"Set it on every node; see [the sharding guide](../guides/sharding.md).",
+		kind: boolKind(func(c *Config) *bool { return &c.Sharded }),
 	},
 	{
 		Name: "cluster-announce-ip", Group: groupShard, Mutable: true,

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
 	"github.com/holdfast/holdfast/internal/security/certs"
+	"github.com/holdfast/holdfast/internal/sharding/mesh"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
 )
@@ -50,6 +51,7 @@ type base struct {
 
 	channels *pubsub.Hub         // Pub/Sub on the data port
 	messages *notify.Feed        // publishes messages from the log to channels
+	outbox   *mesh.Outbox        // retains messages for other shards
 	tracked  *tracking.Table     // keys tracked for client-side caching
 	waits    *blocking.Waiters   // blocked clients
 	upstream *psyncserver.Server // serves PSYNC to Redis replicas and standbys
@@ -72,7 +74,7 @@ func newBase(cfg *Config, later *Node) (*base, error) {
 	log, settings, clk := cfg.logger(), config.NewSettings(c), cmp.Or[clock.Clock](cfg.Clock, clock.System{})
 	logRedisFiles(log, settings)
 	ports, certsErr := certs.OpenPorts(settings, clk, log)
-	table, tableErr := dataTable(&later.cluster, &later.admin)
+	table, tableErr := dataTable(&later.cluster, &later.admin, func() *mesh.Mesh { return later.mesh })
 	configured, usersErr := users.Read(c)
 	if err := errors.Join(certsErr, tableErr, usersErr); err != nil {
 		return nil, err
@@ -90,19 +92,14 @@ func newBase(cfg *Config, later *Node) (*base, error) {
 	table.SetMonitor(requests)
 	channels := pubsub.NewHub(channelLimits(c, memory))
 	messages := notify.New(channels, func() { later.data.CloseTracking() })
-	state.OnMiss(func(events []store.Event) {
-		if messages.Watching() {
-			messages.Changed(0, events)
-			messages.Flush()
-		}
-	})
+	state.OnMiss(messages.Deliver)
 	return &base{
 		log: log, version: cfg.Version, supervisor: cfg.Supervisor, settings: settings,
 		configuredID: given, replicaOf: c.ReplicaOf, configuredUsers: configured, certs: ports,
 		clock: clk, started: clk.Boot(), stopper: newStopper(log, later.save),
 		state: state, table: table, advertiser: advertiser, members: members, roles: roles,
 		requests: requests, memory: memory, latency: latency.NewEvents(func() int64 { return clk.WallMilli() / 1000 }),
-		channels: channels, messages: messages, tracked: tracking.New(tracking.Limits{}),
+		channels: channels, messages: messages, outbox: mesh.NewOutbox(state), tracked: tracking.New(tracking.Limits{}),
 		waits: blocking.New(blocking.Config{Process: later.processID, End: later.endWait, Timeouts: &requests.Timeouts}),
 		upstream: psyncserver.New(psyncserver.Config{
 			Store: state, Log: log, Version: command.RedisVersion,

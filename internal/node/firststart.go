@@ -44,7 +44,7 @@ func nodeID(c *config.Config) (string, error) {
 
 var errRedisClusterFiles = errors.New(`"cluster-enabled" is set, but no peers are configured. ` +
 	"Holdfast does not read nodes.conf, so each former Redis Cluster node would start a " +
-	`separate writable cluster. Holdfast keeps all slots in one shard. Set "peers" on ` +
+	`separate writable cluster. Start with one shard for all slots. Set "peers" on ` +
 	`every node, or set "node-id" on the first node and "replicaof" on the others. A single node needs ` +
 	`only "node-id". Then import each old primary's data with "holdfast import --from-file"`)
 

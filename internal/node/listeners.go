@@ -189,7 +189,7 @@ func (n *Node) servedListeners() []listener {
 		}
 	}
 	data := n.data.Serve
-	if n.settings.Config().ClusterEnabled {
+	if n.settings.Config().ClusterOnly() {
 		data = n.data.ServeCluster
 	}
 	add("data port", data, n.sockets.data...)

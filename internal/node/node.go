@@ -18,7 +18,9 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/membership"
 	"github.com/holdfast/holdfast/internal/ops/monitor"
+	"github.com/holdfast/holdfast/internal/sharding/migrator"
 	"github.com/holdfast/holdfast/store/primacy"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // Node holds all components of a running node. It is not used outside this package.
@@ -37,6 +39,7 @@ type Node struct {
 	cluster discovery.ClusterSource // topology for Redis Cluster clients
 
 	primacy    *primacy.State // the last state seen by followPrimacy
+	slotMap    *slotmap.State // the last state seen by Applied
 	rewriteMu  sync.Mutex     // held while configuration files are written
 	settingsMu sync.Mutex     // held while replicated settings change
 }
@@ -100,7 +103,7 @@ func (n *Node) assemble(s *servers, ext Extensions) error {
 	*n = Node{
 		servers: s, controller: controller, handovers: handovers, memberSync: memberSync,
 		membership: manager, status: status, http: http,
-		cluster: discovery.ClusterSource{Source: s.discovery},
+		cluster: discovery.ClusterSource{Source: s.discovery, Extend: s.mesh.Extend},
 		admin: adminapi.Config{
 			Members: manager, Digests: s.digests, Backup: s.backups,
 			Importer: s.importer, Peer: s.importer, Standby: s.importer,
@@ -164,6 +167,8 @@ func (n *Node) startComponents(g *group) {
 	g.start("users", n.users.Run)
 	g.start("scripts", n.precompileScripts)
 	g.start("imports", n.importer.Run)
+	g.start("shard links", n.mesh.Run)
+	g.start("slot migrations", (&migrator.Migrator{Store: n.state, Mesh: n.mesh, Cluster: clusterHost{n}, Log: n.log}).Run)
 	if n.backups != nil {
 		g.start("backups", n.backups.Run)
 	}

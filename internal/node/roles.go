@@ -37,6 +37,7 @@ func (n *Node) watchRoles() {
 		n.events.Notify()
 		n.users.Notify()
 		n.importer.Refresh()
+		n.mesh.Refresh()
 		if n.backups != nil {
 			n.backups.Refresh()
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ops/monitor"
+	"github.com/holdfast/holdfast/internal/sharding/mesh"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/sentinelapi"
@@ -24,9 +25,9 @@ import (
 )
 
 // LogTable returns the command table for offline log readers.
-func LogTable() (*command.Table, error) { return dataTable(nil, &adminapi.Config{}) }
+func LogTable() (*command.Table, error) { return dataTable(nil, &adminapi.Config{}, nil) }
 
-func dataTable(src clusterapi.Source, admin *adminapi.Config) (*command.Table, error) {
+func dataTable(src clusterapi.Source, admin *adminapi.Config, shards func() *mesh.Mesh) (*command.Table, error) {
 	var table *command.Table
 	table, err := command.Join(
 		command.DataSpecs(infoapi.MemorySpecs()...),
@@ -41,6 +42,7 @@ func dataTable(src clusterapi.Source, admin *adminapi.Config) (*command.Table, e
 		respserver.ServerSpecs(),
 		adminapi.Commands(admin),
 		clusterapi.Commands(src),
+		mesh.Commands(shards),
 	)
 	if err != nil {
 		return nil, fmt.Errorf("command table: %w", err)
@@ -133,6 +135,7 @@ func (s *services) dataPortConfig(self infoapi.Identity, tuning respserver.Runti
 		Roles:       s.roles,
 		Replication: s.replication,
 		Shard:       &later.cluster,
+		Mesh:        s.mesh,
 		Persist:     nodeapi.Persistence{Snapshotter: s.raft.Compactor(), Status: s.snapshots.Status},
 		Settings:    configCommand{s.settings, later},
 		Users:       s.users,

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/sharding/mesh"
 )
 
 // services adds to replica the components that client commands rely on.
@@ -19,6 +20,7 @@ type services struct {
 
 	users     *users.Manager
 	importer  *importer.Importer
+	mesh      *mesh.Mesh
 	backups   Backups           // nil without Extensions.Backups
 	registrar *notify.Registrar // commits the data port's subscriber counts
 	relay     *forward.Relay    // routes client commands to the master's Proposer
@@ -73,9 +75,13 @@ func openServices(r *replica, cfg *Config, later *Node) (*services, error) {
 		}),
 		importer: importer.New(importer.Config{
 			Store: r.state, Table: r.table, Settings: r.settings, Memory: r.memory,
-			Cluster: importerHost{later}, Log: importerHost{later}, Server: r.importSource,
+			Cluster: clusterHost{later}, Log: clusterHost{later}, Server: r.remoteServer,
 			Streams: r.upstream.Status, System: r.members.System, Clock: r.clock, Logger: r.log,
 		}),
+		mesh: mesh.New(mesh.Config{
+			Store: r.state, Table: r.table, Settings: r.settings, Cluster: clusterHost{later},
+			Local: later.cluster.Local, Server: r.remoteServer, Deliver: r.messages.Deliver, Log: r.log,
+		}, r.outbox),
 		events: discovery.NewEvents(r.settings, r.members, hub, r.clock),
 		discovery: discovery.NewSource(discovery.Config{
 			Settings: r.settings, Clock: r.clock, Members: r.members, Options: options, Raft: r.raft,

@@ -79,20 +79,22 @@ func openReplica(b *base, args *Config, later *Node) (*replica, error) {
 		base: b, crashLoop: crashLoop, peerNames: peerNames, fsm: fsm, snapshots: snapshots, wallClocks: wallClocks, settingsCheck: check,
 		raft: raft, replication: registry.NewReplication(raft, fsm, b.members), digests: digests,
 		proposer: raftfsm.NewProposer(raftfsm.ProposerConfig{
-			FSM:       fsm,
-			Applier:   raft,
-			Log:       b.log,
-			NodeID:    cfg.NodeID,
-			ClusterID: later.clusterID,
-			Settings:  replicatedSettings(cfg),
-			Standby:   cfg.BootstrapStandby,
-			Restarted: b.endsOutage,
-			Timeouts:  &b.requests.Timeouts,
-			Alone:     func() bool { return b.roles.Role().Alone },
-			Health:    func() map[string]store.Health { return later.memberSync.HealthAtElection() },
-			Short:     func() (memory, disk bool) { return b.memory.Refusal() != nil, b.roles.Role().DiskLow },
-			Samples:   func() int { return b.settings.Config().MaxMemorySamples },
-			Observe:   args.Extensions.Observe,
+			FSM:         fsm,
+			Applier:     raft,
+			Log:         b.log,
+			NodeID:      cfg.NodeID,
+			ClusterID:   later.clusterID,
+			Settings:    replicatedSettings(cfg),
+			Standby:     cfg.BootstrapStandby,
+			Sharded:     cfg.Sharded,
+			Incarnation: clusterHost{later}.History,
+			Restarted:   b.endsOutage,
+			Timeouts:    &b.requests.Timeouts,
+			Alone:       func() bool { return b.roles.Role().Alone },
+			Health:      func() map[string]store.Health { return later.memberSync.HealthAtElection() },
+			Short:       func() (memory, disk bool) { return b.memory.Refusal() != nil, b.roles.Role().DiskLow },
+			Samples:     func() int { return b.settings.Config().MaxMemorySamples },
+			Observe:     args.Extensions.Observe,
 		}),
 	}, nil
 }
@@ -120,7 +122,7 @@ func (b *base) newFSM(guard raftfsm.Guard, h *Harness, later *Node) *raftfsm.FSM
 		Sink:       later,
 		Guard:      guard,
 		Busy:       b.requests,
-		Watch:      []raftfsm.Watcher{notify.NewInvalidator(b.tracked), b.messages, b.waits},
+		Watch:      []raftfsm.Watcher{notify.NewInvalidator(b.tracked), b.messages, b.waits, b.outbox},
 		OnSettings: func(s store.Settings) { b.messages.Select(s.NotifyEvents) },
 		Waits:      b.waits,
 		Called: func(by int64, c *command.Call, reply resp.Value, work int64) {
@@ -282,6 +284,11 @@ func (n *Node) Applied(u raftfsm.Update) {
 		wake.Notify(n.restored)
 	}
 	n.followPrimacy()
+	if cur := n.state.SlotMap(); cur != n.slotMap {
+		n.data.SlotMapChanged(n.slotMap, cur)
+		n.slotMap = cur
+		n.mesh.Refresh()
+	}
 	if !u.SystemChanged {
 		return
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/reference"
 	"github.com/holdfast/holdfast/internal/testkit/script"
@@ -26,7 +25,7 @@ func (noView) Failover() error { return nil }
 // tables returns the command tables of both ports.
 func tables(tb testing.TB) map[string]*command.Table {
 	tb.Helper()
-	data, err := dataTable(nil, &adminapi.Config{})
+	data, err := LogTable()
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -27,9 +27,10 @@ func appendRackDigest(b []byte, key string) []byte {
 }
 
 // RackCopyID returns the ID of the copy that Rack would make of a key. IsRackKey(key) must be true.
-func RackCopyID(key string) ID {
+func RackCopyID(key string) TombstoneID {
 	name := append(make([]byte, 0, len(key)), key[:len(key)-rackDigestLength]...)
-	return IDOf(appendRackDigest(name, key))
+	name = appendRackDigest(name, key)
+	return IDOf(name).WithSlot(string(name))
 }
 
 // IsRackCopy reports in constant time whether Rack has derived the name of key from original.

@@ -48,8 +48,8 @@ type Table struct {
 	byKey      index[wide]   // sessions; see Session.byKey
 	byOwner    index[wide]   // see Session.byOwner; empty if the policy has no OWNER
 	unreadable index[narrow] // ID and hash of each key in Stats.Unreadable
-	tombstones index[narrow] // see tombstone
-	byAge      index[narrow] // see tombstone.byAge
+	tombstones index[narrow] // see Tombstone
+	byAge      index[narrow] // see Tombstone.byAge
 }
 
 // Average memory usage of a record in bytes, including unused space in the tree.
@@ -132,6 +132,11 @@ func (t *Table) Begin(log *Log, s *Session) {
 // End removes a session of the table. The caller should then add a tombstone.
 func (t *Table) End(log *Log, s *Session, cause Cause) {
 	t.Ended[cause]++
+	t.Remove(log, s)
+}
+
+// Remove is like End for a session that continues on another shard.
+func (t *Table) Remove(log *Log, s *Session) {
 	t.byKey.delete(&log.wide, s.byKey())
 	if t.Policy.HasOwner() {
 		if t.byOwner.delete(&log.wide, s.byOwner()); !t.hasOwner(s.Owner) {

@@ -17,7 +17,7 @@ func churn(n int) *session.Table {
 		s := session.Session{Key: session.Key{ID: session.ID(i)}}
 		table.Begin(&log, &s)
 		table.End(&log, &s, session.Deleted)
-		table.AddTombstone(&log, s.ID, s.Owner, session.Deleted, int64(i))
+		table.AddTombstone(&log, session.TombstoneID(s.ID), s.Owner, session.Deleted, int64(i))
 		log.Reset()
 	}
 	return table

@@ -1,6 +1,11 @@
 package session
 
-import "math/bits"
+import (
+	"iter"
+	"math/bits"
+
+	"github.com/holdfast/holdfast/store/slotmap"
+)
 
 // RevocationSeconds is the minimum lifetime of a revoked session's tombstone.
 const RevocationSeconds = 24 * 60 * 60
@@ -16,11 +21,20 @@ const (
 	numClasses
 )
 
-// A tombstone is stored as an ID and a mark. The ID is that of the key, or for a block the second
+// TombstoneID is an ID whose low bits are replaced by the key's hash slot, so that tombstones can
+// migrate with their slot.
+type TombstoneID uint64
+
+// WithSlot returns the TombstoneID of the key whose ID is id.
+func (id ID) WithSlot(key string) TombstoneID {
+	return TombstoneID(id)&^(slotmap.Count-1) | TombstoneID(slotmap.SlotOf(key))
+}
+
+// A Tombstone is stored as an ID and a mark. The ID is a TombstoneID, or for a block the second
 // half of the owner. The mark holds, from the top, the first bits of the owner, the class, and a
 // time in ms: when the session ended, or when the block ends. A few bits of the owner suffice,
 // because they only distinguish the users of one browser.
-type tombstone narrow
+type Tombstone narrow
 
 const (
 	ownerBits = 18
@@ -29,21 +43,21 @@ const (
 	maxTime   = 1<<timeBits - 1
 )
 
-func newTombstone(id uint64, owner Owner, c class, time int64) tombstone {
-	return tombstone{id, owner[0]>>(64-ownerBits)<<(64-ownerBits) | uint64(c)<<timeBits | uint64(min(time, maxTime))}
+func newTombstone(id uint64, owner Owner, c class, time int64) Tombstone {
+	return Tombstone{id, owner[0]>>(64-ownerBits)<<(64-ownerBits) | uint64(c)<<timeBits | uint64(min(time, maxTime))}
 }
 
-func (ts tombstone) class() class { return class(ts[1] >> timeBits & (1<<classBits - 1)) }
+func (ts Tombstone) class() class { return class(ts[1] >> timeBits & (1<<classBits - 1)) }
 
-func (ts tombstone) sameOwner(o tombstone) bool { return (ts[1]^o[1])>>(64-ownerBits) == 0 }
+func (ts Tombstone) sameOwner(o Tombstone) bool { return (ts[1]^o[1])>>(64-ownerBits) == 0 }
 
 // byAge returns the form that sorts by class and time.
-func (ts tombstone) byAge() narrow { return narrow{bits.RotateLeft64(ts[1], ownerBits), ts[0]} }
+func (ts Tombstone) byAge() narrow { return narrow{bits.RotateLeft64(ts[1], ownerBits), ts[0]} }
 
-func fromAge(rec narrow) tombstone { return tombstone{rec[1], bits.RotateLeft64(rec[0], -ownerBits)} }
+func fromAge(rec narrow) Tombstone { return Tombstone{rec[1], bits.RotateLeft64(rec[0], -ownerBits)} }
 
 // expireTime uses the policy's current setting, so that TOMBSTONE 0 ends a lockout at once.
-func (t *Table) expireTime(ts tombstone) int64 {
+func (t *Table) expireTime(ts Tombstone) int64 {
 	seconds := t.Policy.Tombstone
 	switch {
 	case ts.class() == block:
@@ -55,10 +69,10 @@ func (t *Table) expireTime(ts tombstone) int64 {
 }
 
 // find returns the tombstone with the given ID and owner.
-func (t *Table) find(id uint64, owner Owner) (ts tombstone, ok bool) {
+func (t *Table) find(id uint64, owner Owner) (ts Tombstone, ok bool) {
 	from := newTombstone(id, owner, 0, 0)
 	rec, ok := t.tombstones.seek(narrow(from))
-	return tombstone(rec), ok && rec[0] == id && from.sameOwner(tombstone(rec))
+	return Tombstone(rec), ok && rec[0] == id && from.sameOwner(Tombstone(rec))
 }
 
 // put adds a tombstone. It replaces the one with the same ID and owner, unless that would shorten a
@@ -75,14 +89,14 @@ func (t *Table) put(log *Log, id uint64, owner Owner, c class, time int64) {
 	t.byAge.add(&log.narrow, ts.byAge())
 }
 
-func (t *Table) drop(log *Log, ts tombstone) {
+func (t *Table) drop(log *Log, ts Tombstone) {
 	t.tombstones.delete(&log.narrow, narrow(ts))
 	t.byAge.delete(&log.narrow, ts.byAge())
 }
 
 // AddTombstone adds a tombstone for a key and an owner at the given time (ms), unless the policy
 // disables tombstones.
-func (t *Table) AddTombstone(log *Log, id ID, owner Owner, cause Cause, now int64) {
+func (t *Table) AddTombstone(log *Log, id TombstoneID, owner Owner, cause Cause, now int64) {
 	c := ordinary
 	if cause == Revoked {
 		c = revocation
@@ -94,21 +108,45 @@ func (t *Table) AddTombstone(log *Log, id ID, owner Owner, cause Cause, now int6
 
 // HasTombstone reports whether a tombstone for the key and the owner is in effect at the given time
 // (ms).
-func (t *Table) HasTombstone(id ID, owner Owner, now int64) bool {
+func (t *Table) HasTombstone(id TombstoneID, owner Owner, now int64) bool {
 	ts, ok := t.find(uint64(id), owner)
 	return ok && now < t.expireTime(ts)
 }
 
 // HasAnyTombstone is like HasTombstone for any owner. examined is the number of tombstones read.
-func (t *Table) HasAnyTombstone(id ID, now int64) (found bool, examined int) {
-	t.tombstones.ascend(narrow{uint64(id)}, func(rec narrow) bool {
-		if rec[0] != uint64(id) {
-			return false
+func (t *Table) HasAnyTombstone(id TombstoneID, now int64) (found bool, examined int) {
+	for ts := range t.TombstonesOf(id) {
+		if examined++; now < t.expireTime(ts) {
+			return true, examined
 		}
-		found, examined = now < t.expireTime(tombstone(rec)), examined+1
-		return !found
-	})
-	return found, examined
+	}
+	return false, examined
+}
+
+// TombstonesOf yields the tombstones of a key, including expired ones.
+func (t *Table) TombstonesOf(id TombstoneID) iter.Seq[Tombstone] {
+	return func(yield func(Tombstone) bool) {
+		t.tombstones.ascend(narrow{uint64(id)}, func(rec narrow) bool { return rec[0] == uint64(id) && yield(Tombstone(rec)) })
+	}
+}
+
+// TombstonesIn yields all blocks, and the tombstones of the keys in the given slots.
+func (t *Table) TombstonesIn(slots slotmap.Set) iter.Seq[Tombstone] {
+	return func(yield func(Tombstone) bool) {
+		t.tombstones.ascend(narrow{}, func(rec narrow) bool {
+			ts := Tombstone(rec)
+			return ts.class() != block && !slots.Contains(int(rec[0]%slotmap.Count)) || yield(ts)
+		})
+	}
+}
+
+// MergeTombstone adds a tombstone or block from another shard, unless the table has one for the
+// same key and owner that lasts at least as long.
+func (t *Table) MergeTombstone(log *Log, ts Tombstone) {
+	owner := Owner{ts[1]} // only the first bits count
+	if old, ok := t.find(ts[0], owner); !ok || t.expireTime(old) < t.expireTime(ts) {
+		t.put(log, ts[0], owner, min(ts.class(), block), int64(ts[1]&maxTime))
+	}
 }
 
 // Block blocks an owner until the given time (ms), replacing any earlier block.
@@ -117,17 +155,17 @@ func (t *Table) Block(log *Log, owner Owner, until int64) { t.put(log, owner[1],
 // IsBlocked reports whether an owner is blocked at the given time (ms).
 func (t *Table) IsBlocked(owner Owner, now int64) bool {
 	_, anyBlocks := t.byAge.seek(newTombstone(0, Owner{}, block, 0).byAge()) // usually in the CPU cache
-	return anyBlocks && t.HasTombstone(ID(owner[1]), owner, now)
+	return anyBlocks && t.HasTombstone(TombstoneID(owner[1]), owner, now)
 }
 
 // expired returns a tombstone that has expired by the given time (ms).
-func (t *Table) expired(now int64) (tombstone, bool) {
+func (t *Table) expired(now int64) (Tombstone, bool) {
 	for c := range numClasses {
 		if rec, ok := t.byAge.seek(newTombstone(0, Owner{}, c, 0).byAge()); ok && t.expireTime(fromAge(rec)) <= now {
 			return fromAge(rec), true
 		}
 	}
-	return tombstone{}, false
+	return Tombstone{}, false
 }
 
 // HasExpiredTombstone reports whether a tombstone has expired by the given time (ms).

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // a, b and c are node IDs.
@@ -15,11 +16,11 @@ var a, b, c = strings.Repeat("a", 40), strings.Repeat("b", 40), strings.Repeat("
 // threeNodes returns a three-node cluster as seen by the second node. The first node is the master,
 // and the third is down.
 func threeNodes() View {
-	return View{Self: b, Master: a, Epoch: 7, Endpoint: config.EndpointIP, At: 5000, Nodes: []Node{
-		{ID: a, Host: "10.0.0.1", Port: 7000, TLSPort: 7001, BusPort: 17000, Live: Live{Seen: 4990, Offset: 90}},
-		{ID: b, Host: "10.0.0.2", Port: 7000, BusPort: 17000, Live: Live{Offset: 91}},
-		{ID: c, Host: "10.0.0.3", TLSPort: 7001, BusPort: 17000, Down: true, Live: Live{Seen: 1000, Offset: 80}},
-	}}
+	return View{Self: b, Endpoint: config.EndpointIP, At: 5000, Shard: Shard{Master: a, Epoch: 7, Slots: slotmap.All(), Nodes: []Node{
+		{Node: slotmap.Node{ID: a, Host: "10.0.0.1", Port: 7000, TLSPort: 7001, BusPort: 17000}, Live: Live{Seen: 4990, Offset: 90}},
+		{Node: slotmap.Node{ID: b, Host: "10.0.0.2", Port: 7000, BusPort: 17000}, Live: Live{Offset: 91}},
+		{Node: slotmap.Node{ID: c, Host: "10.0.0.3", TLSPort: 7001, BusPort: 17000}, Down: true, Live: Live{Seen: 1000, Offset: 80}},
+	}}}
 }
 
 // text renders a reply as RESP2 on one line.

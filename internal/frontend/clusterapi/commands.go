@@ -50,7 +50,7 @@ func nodeSpecs(src Source) []*command.Spec {
 		},
 		{
 			Name: "shards", Arity: 2, Since: "7.0.0", Tips: random, Complexity: nodes,
-			Summary: "Returns details of the cluster's single shard and its nodes.", Do: command.Locally(a.shards),
+			Summary: "Returns details of each shard and its nodes.", Do: command.Locally(a.shards),
 		},
 		{
 			Name: "slaves", Arity: 3, Flags: command.FlagAdmin, Since: "3.0.0", Tips: random, Complexity: "O(1)",
@@ -60,7 +60,7 @@ func nodeSpecs(src Source) []*command.Spec {
 		{
 			Name: "slots", Arity: 2, Since: "3.0.0", Tips: random, Complexity: nodes,
 			Deprecated: "7.0.0", ReplacedBy: "`CLUSTER SHARDS`",
-			Summary: "Returns the slot-to-node mapping. Every node holds all slots.", Do: command.Locally(a.slots),
+			Summary: "Returns the slot-to-node mapping.", Do: command.Locally(a.slots),
 		},
 	}
 	for _, s := range list {
@@ -93,9 +93,15 @@ func (a api) myID(command.Conn, [][]byte) resp.Value { return resp.BulkString(a.
 // info implements CLUSTER INFO. There is no cluster bus, so its message counters are always 0.
 func (a api) info(command.Conn, [][]byte) resp.Value {
 	v := &a.src.Topology().view
-	state, served := "ok", command.Slots
-	if v.master() == nil {
-		state, served = "fail", 0
+	state, assigned, served, nodes, size, epoch := "ok", 0, 0, 0, 0, uint64(0)
+	for _, s := range v.all() {
+		n := s.Slots.Len()
+		assigned, nodes, size, epoch = assigned+n, nodes+len(s.Nodes), size+min(n, 1), max(epoch, s.Epoch)
+		if s.MasterNode() != nil && !s.failed {
+			served += n
+		} else if s == &v.Shard {
+			state = "fail"
+		}
 	}
 	var b strings.Builder
 	for _, line := range []struct {
@@ -103,13 +109,13 @@ func (a api) info(command.Conn, [][]byte) resp.Value {
 		value any
 	}{
 		{"state", state},
-		{"slots_assigned", command.Slots},
+		{"slots_assigned", assigned},
 		{"slots_ok", served},
 		{"slots_pfail", 0},
-		{"slots_fail", command.Slots - served},
-		{"known_nodes", len(v.Nodes)},
-		{"size", 1},
-		{"current_epoch", v.Epoch},
+		{"slots_fail", assigned - served},
+		{"known_nodes", nodes},
+		{"size", size},
+		{"current_epoch", epoch},
 		{"my_epoch", v.Epoch},
 		{"stats_messages_sent", 0},
 		{"stats_messages_received", 0},
@@ -145,25 +151,26 @@ func (a api) links(command.Conn, [][]byte) resp.Value {
 
 func (a api) replicas(c command.Conn, args [][]byte) resp.Value {
 	v := &a.src.Topology().view
-	switch m := v.node(string(args[2])); {
-	case v.master() == nil:
+	s, m := v.find(string(args[2]))
+	switch {
+	case v.MasterNode() == nil:
 		return resp.Err(resp.ErrClusterDown)
 	case m == nil:
 		return resp.Err(resp.UnknownNode(args[2]))
-	case m.ID != v.Master:
+	case m.ID != s.Master:
 		return resp.Err(resp.ErrNodeNotMaster)
 	}
 	var list []resp.Value
-	for _, line := range v.lines(usesTLS(c), func(n *Node) bool { return n.ID != v.Master }) {
+	for _, line := range v.lines(s, usesTLS(c), func(n *Node) bool { return n.ID != s.Master }) {
 		list = append(list, resp.BulkString(strings.TrimSuffix(line, "\n")))
 	}
 	return resp.Array(list...)
 }
 
-// failureReports implements CLUSTER COUNT-FAILURE-REPORTS. With one master, the count is 0 or 1.
+// failureReports implements CLUSTER COUNT-FAILURE-REPORTS. The count is 0 or 1.
 func (a api) failureReports(_ command.Conn, args [][]byte) resp.Value {
 	v := &a.src.Topology().view
-	n := v.node(string(args[2]))
+	_, n := v.find(string(args[2]))
 	if n == nil {
 		return resp.Err(resp.UnknownNode(args[2]))
 	}

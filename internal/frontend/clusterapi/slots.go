@@ -3,12 +3,15 @@ package clusterapi
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // Conn is the connection that the server passes to the handlers of the slot commands.
@@ -40,7 +43,7 @@ func setReadOnly(allowed bool) handler {
 }
 
 func keySlot(_ Conn, args [][]byte) resp.Value {
-	return resp.Int(int64(command.SlotOf(args[2])))
+	return resp.Int(int64(slotmap.SlotOf(args[2])))
 }
 
 func (s *slotCounts) countKeysInSlot(c Conn, args [][]byte) resp.Value {
@@ -48,7 +51,7 @@ func (s *slotCounts) countKeysInSlot(c Conn, args [][]byte) resp.Value {
 	switch {
 	case err != nil:
 		return resp.Err(err)
-	case slot < 0 || slot >= command.Slots:
+	case slot < 0 || slot >= slotmap.Count:
 		return resp.Err(resp.ErrSlot)
 	}
 	return s.with(c, func(counts []int) resp.Value { return resp.Int(int64(counts[slot])) })
@@ -63,7 +66,7 @@ func (s *slotCounts) getKeysInSlot(c Conn, args [][]byte) resp.Value {
 	switch {
 	case err != nil:
 		return resp.Err(err)
-	case slot < 0 || slot >= command.Slots || limit < 0:
+	case slot < 0 || slot >= slotmap.Count || limit < 0:
 		return resp.Err(resp.ErrSlotOrCount)
 	}
 	return s.with(c, func(counts []int) resp.Value {
@@ -75,8 +78,8 @@ func (s *slotCounts) getKeysInSlot(c Conn, args [][]byte) resp.Value {
 				return resp.Err(resp.ErrLoading)
 			}
 			f.User(c.User())
-			eachKey(f, func(key string) error {
-				if command.SlotOf([]byte(key)) == int(slot) && f.CanSeeKey(key) {
+			eachKey(f, func(key string, in int) error {
+				if in == int(slot) && f.CanSeeKey(key) {
 					names = append(names, resp.BulkString(key))
 				}
 				if int64(len(names)) == limit {
@@ -138,9 +141,9 @@ func countKeys(c Conn) []int {
 	if f.Unloaded() {
 		return nil
 	}
-	counts := make([]int, command.Slots)
-	eachKey(f, func(key string) error {
-		counts[command.SlotOf([]byte(key))]++
+	counts := make([]int, slotmap.Count)
+	eachKey(f, func(_ string, slot int) error {
+		counts[slot]++
 		return nil
 	})
 	return counts
@@ -148,10 +151,20 @@ func countKeys(c Conn) []int {
 
 var errStopScan = errors.New("stop scan")
 
-// eachKey calls fn for each unexpired key in database 0 until fn returns an error.
-func eachKey(f *store.Frozen, fn func(key string) error) {
-	_ = f.EachKey(0, fn) // the only possible error is errStopScan
+// eachKey calls fn for each unexpired key in the served slots until fn returns an error.
+func eachKey(f *store.Frozen, fn func(key string, slot int) error) {
+	m := f.System().SlotMap
+	_ = f.EachKey(0, func(key string) error { // the only possible error is errStopScan
+		if slot := slotmap.SlotOf(key); m.Serves(slot) {
+			return fn(key, slot)
+		}
+		return nil
+	})
 }
+
+// reconfiguring lists the CLUSTER subcommands with which tools change a Redis Cluster.
+var reconfiguring = strings.Fields(`addslots addslotsrange bumpepoch delslots delslotsrange failover flushslots forget
+	meet migrateslots migration replicate reset set-config-epoch setslot`)
 
 // Commands returns the Redis Cluster commands for one server.
 func Commands(src Source) []*command.Spec {
@@ -175,10 +188,16 @@ func Commands(src Source) []*command.Spec {
 		sub("countkeysinslot", "slot", "O(N) in the number of keys, or O(1) if none changed since the last call", counts.countKeysInSlot, "Returns the number of keys in a hash slot."),
 		get)
 	cluster.Sub[0].Do.InScript = func(_ *store.Reader, args [][]byte) resp.Value { return keySlot(nil, args) }
+	cluster.Refuse = func(sub []byte) error {
+		if slices.ContainsFunc(reconfiguring, func(name string) bool { return command.IsKeyword(sub, name) }) {
+			return resp.ErrUseShardTool
+		}
+		return nil
+	}
 	cluster.Sub = append(cluster.Sub, nodeSpecs(src)...)
 	return []*command.Spec{
 		cluster,
-		spec("asking", command.FlagFast, asking, "Always returns OK, because slots never migrate."),
+		spec("asking", command.FlagFast, asking, "Always returns OK, because slots migrate atomically."),
 		spec("readonly", anytime, setReadOnly(true), "Allows replicas to serve the connection's reads."),
 		spec("readwrite", anytime, setReadOnly(false), "Undoes READONLY so that replicas redirect the connection to the master."),
 	}

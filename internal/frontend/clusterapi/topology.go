@@ -1,10 +1,11 @@
 package clusterapi
 
 import (
+	"cmp"
+	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
@@ -57,33 +58,43 @@ func (t *Topology) of(tls bool) *replies {
 }
 
 func (v *View) replies(tls bool) replies {
-	m := v.master()
+	m := v.MasterNode()
 	if m == nil {
 		down := resp.Err(resp.ErrClusterDown)
 		return replies{slots: down, shards: down, nodes: down}
 	}
-	return replies{
-		master: address(v.endpoint(m), m.port(tls)),
-		slots:  v.slots(tls),
-		shards: v.shards(),
-		nodes:  resp.Verbatim(strings.Join(v.lines(tls, func(*Node) bool { return true }), "")),
+	var lines []string
+	for _, s := range v.all() {
+		lines = append(lines, v.lines(s, tls, func(*Node) bool { return true })...)
 	}
+	r := replies{slots: v.slots(tls), shards: resp.ArrayOf(v.all(), v.shard), nodes: resp.Verbatim(strings.Join(lines, ""))}
+	if !v.failed {
+		r.master = m.ClientAddr(v.Endpoint, tls)
+	}
+	return r
 }
 
-// slots returns the CLUSTER SLOTS reply: one range, its master, and the reachable replicas.
+// slots returns the CLUSTER SLOTS reply: each range, its master, and the reachable replicas.
 func (v *View) slots(tls bool) resp.Value {
-	row := []resp.Value{resp.Zero, resp.Int(command.Slots - 1)}
-	for _, n := range v.masterFirst() {
-		if n.ID == v.Master || !n.Down {
-			row = append(row, v.slotsEntry(n, tls))
+	var rows []resp.Value
+	for _, s := range v.all() {
+		var nodes []resp.Value
+		for _, n := range s.masterFirst() {
+			if n.ID == s.Master || !n.Down {
+				nodes = append(nodes, v.slotsEntry(n, tls))
+			}
+		}
+		for first, last := range s.Slots.Ranges() {
+			rows = append(rows, resp.Array(append([]resp.Value{resp.Int(int64(first)), resp.Int(int64(last))}, nodes...)...))
 		}
 	}
-	return resp.Array(resp.Array(row...))
+	slices.SortFunc(rows, func(a, b resp.Value) int { return cmp.Compare(a.Elems()[0].Int64(), b.Elems()[0].Int64()) })
+	return resp.Array(rows...)
 }
 
 // slotsEntry returns a node's entry in CLUSTER SLOTS. Alternative addresses follow the node ID.
 func (v *View) slotsEntry(n *Node, tls bool) resp.Value {
-	host := resp.BulkString(v.endpoint(n))
+	host := resp.BulkString(n.endpoint(v.Endpoint))
 	var more []resp.Value
 	if v.Endpoint != config.EndpointIP {
 		more = append(more, resp.BulkString("ip"), resp.BulkString(n.Host))
@@ -94,19 +105,20 @@ func (v *View) slotsEntry(n *Node, tls bool) resp.Value {
 	if v.Endpoint == config.EndpointUnknown {
 		host = resp.Null
 	}
-	return resp.Array(host, resp.Int(int64(n.port(tls))), resp.BulkString(n.ID), resp.Map(more...))
+	return resp.Array(host, resp.Int(int64(n.ClientPort(tls))), resp.BulkString(n.ID), resp.Map(more...))
 }
 
-// shards returns the CLUSTER SHARDS reply, which lists both plaintext and TLS ports.
-func (v *View) shards() resp.Value {
-	nodes := resp.ArrayOf(v.masterFirst(), v.shardsEntry)
-	return resp.Array(resp.Map(
-		resp.BulkString("slots"), resp.Array(resp.Zero, resp.Int(command.Slots-1)),
-		resp.BulkString("nodes"), nodes,
-	))
+// shard returns an element of the CLUSTER SHARDS reply, which lists both plaintext and TLS ports.
+func (v *View) shard(s *Shard) resp.Value {
+	var slots []resp.Value
+	for first, last := range s.Slots.Ranges() {
+		slots = append(slots, resp.Int(int64(first)), resp.Int(int64(last)))
+	}
+	nodes := resp.ArrayOf(s.masterFirst(), func(n *Node) resp.Value { return v.shardsEntry(s, n) })
+	return resp.Map(resp.BulkString("slots"), resp.Array(slots...), resp.BulkString("nodes"), nodes)
 }
 
-func (v *View) shardsEntry(n *Node) resp.Value {
+func (v *View) shardsEntry(s *Shard, n *Node) resp.Value {
 	fields := []resp.Value{resp.BulkString("id"), resp.BulkString(n.ID)}
 	add := func(name string, value resp.Value) { fields = append(fields, resp.BulkString(name), value) }
 	if n.Port != 0 {
@@ -116,12 +128,12 @@ func (v *View) shardsEntry(n *Node) resp.Value {
 		add("tls-port", resp.Int(int64(n.TLSPort)))
 	}
 	add("ip", resp.BulkString(n.Host))
-	add("endpoint", resp.BulkString(v.endpoint(n)))
+	add("endpoint", resp.BulkString(n.endpoint(v.Endpoint)))
 	if n.Hostname != "" {
 		add("hostname", resp.BulkString(n.Hostname))
 	}
 	role, health := "replica", "online"
-	if n.ID == v.Master {
+	if n.ID == s.Master {
 		role = "master"
 	}
 	switch {
@@ -136,21 +148,21 @@ func (v *View) shardsEntry(n *Node) resp.Value {
 	return resp.Map(fields...)
 }
 
-// lines returns the CLUSTER NODES line of each node that matches the filter.
-func (v *View) lines(tls bool, filter func(n *Node) bool) (list []string) {
-	epoch := strconv.FormatUint(v.Epoch, 10)
-	for i := range v.Nodes {
-		n := &v.Nodes[i]
+// lines returns the CLUSTER NODES line of each node in s that matches the filter.
+func (v *View) lines(s *Shard, tls bool, filter func(n *Node) bool) (list []string) {
+	epoch := strconv.FormatUint(s.Epoch, 10)
+	for i := range s.Nodes {
+		n := &s.Nodes[i]
 		if !filter(n) {
 			continue
 		}
-		at := address(n.Host, n.port(tls)) + "@" + strconv.Itoa(n.BusPort)
+		at := address(n.Host, n.ClientPort(tls)) + "@" + strconv.Itoa(n.BusPort)
 		if n.Hostname != "" {
 			at += "," + n.Hostname
 		}
-		flags, master, slots := "slave", v.Master, ""
-		if n.ID == v.Master {
-			flags, master, slots = "master", "-", " 0-"+strconv.Itoa(command.Slots-1)
+		flags, master, slots := "slave", s.Master, ""
+		if n.ID == s.Master {
+			flags, master, slots = "master", "-", strings.TrimRight(" "+strings.ReplaceAll(s.Slots.String(), ",", " "), " ")
 		}
 		if n.ID == v.Self {
 			flags = "myself," + flags

@@ -98,8 +98,8 @@ func (f *Feed) Select(events string) {
 // Watching reports whether there are subscribers. It costs a single atomic load.
 func (f *Feed) Watching() bool { return f.hub.Active() }
 
-// Changed enqueues the messages and events produced by one log unit or by a read. Their delivery
-// may be delayed until Flush is called.
+// Changed enqueues the messages and events produced by one log unit. Their delivery may
+// be delayed until Flush is called.
 func (f *Feed) Changed(_ int64, events []store.Event) {
 	s := f.selected.Load()
 	wanted := s.classes | store.ClassMessage | store.ClassShardMessage
@@ -125,6 +125,14 @@ func (f *Feed) Changed(_ int64, events []store.Event) {
 func (f *Feed) Flush() {
 	if f.delivered.Load() < f.enqueued.Load() {
 		wake.Notify(f.ready)
+	}
+}
+
+// Deliver delivers events that do not come from this node's log.
+func (f *Feed) Deliver(events []store.Event) {
+	if f.Watching() {
+		f.Changed(0, events)
+		f.Flush()
 	}
 }
 
@@ -183,7 +191,7 @@ func (f *Feed) deliver(x *item) {
 }
 
 func (f *Feed) count(number uint64, receivers int) {
-	if receivers == 0 {
+	if receivers == 0 || number == 0 { // a message from another shard has no number
 		return
 	}
 	f.mu.Lock()

@@ -3,6 +3,7 @@ package psyncserver
 import (
 	"strconv"
 
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/effects"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -21,6 +22,7 @@ type writer struct {
 	repeated  int    // bytes by which the group's effects repeat their keys; see maxRepeated
 
 	effects effects.Writer
+	emit    streamsync.Emit // receives the commands; by default, it appends them to out
 }
 
 // maxRepeated limits the bytes by which the effects of one group repeat their keys. A request names
@@ -29,6 +31,7 @@ const maxRepeated = 64 << 20
 
 func newWriter(fieldTTLs bool) *writer {
 	w := &writer{db: -1, fieldTTLs: fieldTTLs}
+	w.emit = w.append
 	w.effects.Emit = func(op effects.Op, args [][]byte) {
 		switch w.repeated += len(args[0]); {
 		case w.repeated > maxRepeated:
@@ -40,6 +43,19 @@ func newWriter(fieldTTLs bool) *writer {
 		}
 	}
 	return w
+}
+
+// Translator returns a function that passes to emit the commands that a standby cluster would
+// receive for a change in database 0. The function returns false if the change is too large to be
+// sent as commands, and must not be called again after that.
+func Translator(emit streamsync.Emit) func(c *store.Change) bool {
+	w := newWriter(true)
+	w.db, w.emit = 0, emit
+	return func(c *store.Change) bool {
+		w.repeated = 0
+		w.change(c)
+		return !w.tooLarge
+	}
 }
 
 // maxAtomic is the size limit, in bytes, for wrapping a group of commands in MULTI/EXEC. It exists
@@ -95,6 +111,10 @@ func (w *writer) change(c *store.Change) {
 		w.command(name, []byte(c.Key), []byte(c.Text))
 	case store.ChangedLibraries:
 		w.libraries(c.Libraries[0], c.Libraries[1])
+	case store.ChangedSlotMap:
+		if w.fieldTTLs { // only a standby cluster
+			w.command(command.SlotMapEffect, []byte(c.Text))
+		}
 	}
 }
 
@@ -107,7 +127,7 @@ func (w *writer) append(name string, args ...[]byte) {
 }
 
 func (w *writer) command(name string, args ...[]byte) {
-	w.append(name, args...)
+	w.emit(name, args...)
 	w.commands++
 }
 

@@ -51,8 +51,6 @@ type queued struct {
 }
 
 const (
-	changeBytes   = 256       // approximate memory of a change, excluding its value
-	treeBytes     = 4 << 10   // nominal memory of a replaced multi-block collection
 	maxWaiting    = 256 << 20 // limit on the memory of untranslated changes, in bytes
 	keepBacklog   = 16 << 20  // bytes retained for partial resynchronization
 	keepStream    = time.Minute
@@ -76,23 +74,9 @@ func randomHex() string {
 func (s *stream) Changed(changes []store.Change) {
 	size := int64(0)
 	for i := range changes {
-		c := &changes[i]
-		size += changeBytes + int64(len(c.Key)+len(c.Text)+len(c.Effects)) + retainedBytes(c)
+		size += changes[i].Memory()
 	}
 	s.add(queued{changes: changes}, size)
-}
-
-// retainedBytes estimates the memory that the value of a queued change keeps alive. A small value
-// is a copy, whereas a large one is live anyway unless the key keeps being overwritten.
-func retainedBytes(c *store.Change) int64 {
-	switch n := len(c.Value.Bytes()); {
-	case !c.Value.Copied() && !c.Existed:
-		return 0
-	case n == 0 && c.Value.Len() > 0:
-		return treeBytes
-	default:
-		return int64(n)
-	}
 }
 
 func (s *stream) Lost() { s.end("a snapshot was installed") }

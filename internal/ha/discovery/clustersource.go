@@ -9,12 +9,14 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
 	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
-// ClusterSource presents the cluster to Redis Cluster clients as a single shard whose master owns
-// all slots.
+// ClusterSource presents the cluster to Redis Cluster clients. Its exported fields must be set
+// before the first query.
 type ClusterSource struct {
-	Source *Source                             // must be set before the first query
+	Source *Source
+	Extend func(v *clusterapi.View)            // adds the other shards, if there are any
 	last   atomic.Pointer[clusterapi.Topology] // nil before the first query
 }
 
@@ -31,16 +33,27 @@ func (s *ClusterSource) MasterAddr(secure bool) string { return s.Topology().Mas
 
 // Topology returns the current topology. Like Source.View, it waits briefly if no master is known.
 func (s *ClusterSource) Topology() *clusterapi.Topology {
-	v := s.Source.confirmedView()
-	t := clusterapi.Renew(s.last.Load(), s.describe(&v))
+	v := s.Local(true)
+	s.Extend(&v)
+	t := clusterapi.Renew(s.last.Load(), v)
 	s.last.Store(t)
 	return t
+}
+
+// Local returns a view in which this cluster is the only shard. Unless confirm is set, it does not
+// block, and the master may have been deposed.
+func (s *ClusterSource) Local(confirm bool) clusterapi.View {
+	if confirm {
+		return s.describe(new(s.Source.confirmedView()))
+	}
+	return s.describe(new(s.Source.cfg.Raft.View()))
 }
 
 func (s *ClusterSource) describe(v *raftnode.View) clusterapi.View {
 	cfg := &s.Source.cfg
 	view := clusterapi.View{
-		Self: s.ID(), Epoch: v.LeaderTerm, Endpoint: cfg.Settings.Config().ClusterEndpoint, At: cfg.Clock.WallMilli(),
+		Self: s.ID(), Shard: clusterapi.Shard{Epoch: v.LeaderTerm, Slots: slotmap.All()},
+		Endpoint: cfg.Settings.Config().ClusterEndpoint, At: cfg.Clock.WallMilli(),
 	}
 	for _, id := range v.Voters {
 		m, ok := cfg.Members.Lookup(v, id)
@@ -57,9 +70,9 @@ func (s *ClusterSource) describe(v *raftnode.View) clusterapi.View {
 		if !m.HasClusterPort() {
 			continue
 		}
-		node := clusterapi.Node{
+		node := clusterapi.Node{Node: slotmap.Node{
 			ID: m.RunID, Host: cmp.Or(m.ClusterHost, m.DataHost), Hostname: m.ClusterName, Port: m.ClusterPort, TLSPort: m.ClusterTLS,
-		}
+		}}
 		if id == v.Self {
 			node.BusPort, node.Offset = portOf(cfg.Settings.Config().AdvertisedRaft()), cfg.Applied()
 		} else if p != nil {
@@ -71,6 +84,7 @@ func (s *ClusterSource) describe(v *raftnode.View) clusterapi.View {
 		}
 		view.Nodes = append(view.Nodes, node)
 	}
+	view.Partial = len(view.Nodes) < len(v.Voters)
 	return view
 }
 

@@ -1,6 +1,9 @@
 package resp
 
-import "strconv"
+import (
+	"strconv"
+	"strings"
+)
 
 // Redis Cluster errors. The texts match Redis exactly.
 const (
@@ -23,3 +26,29 @@ func UnknownNode(id []byte) Error { return Error("ERR Unknown node " + truncate(
 // Moved returns the error that redirects a Redis Cluster client to the master. addr is host:port,
 // without brackets even for an IPv6 address.
 func Moved(slot int, addr string) Error { return Error("MOVED " + strconv.Itoa(slot) + " " + addr) }
+
+// Errors of sharded clusters.
+const (
+	// ErrSlotMoving is the reply to a command whose slot is not served where the command executes.
+	// The client's node replaces it with MOVED once it knows which shard serves the slot.
+	ErrSlotMoving       = Error("TRYAGAIN Not executed: the hash slot is migrating to another shard")
+	ErrSlotUnserved     = Error("CLUSTERDOWN Hash slot not served")
+	ErrFlushMigrating   = Error("TRYAGAIN Not executed: a shard cannot be flushed while slots are migrating")
+	ErrSpansShards      = Error("ERR SESSION LIST and SESSION REVOKE run on all shards, so they cannot be part of a transaction")
+	ErrUseShardTool     = Error("ERR Holdfast does not support this command. Use 'holdfast shard' to add shards and move slots, and the RAFT and FAILOVER commands to change a shard's nodes")
+	ErrWrongCluster     = Error("ERR the address belongs to another cluster, or the shard has been restored; see 'holdfast shard status'")
+	ErrShardNotEmpty    = Error("ERR the cluster has keys, but a new shard must be empty")
+	ErrShardDatabases   = Error("ERR the cluster has keys outside database 0, which a shard cannot serve; move or delete them first")
+	ErrShardImport      = Error("ERR a shard cannot take part in a live import; finish the import before running 'holdfast shard init'")
+	ErrShardMaxPerOwner = Error("ERR a sharded cluster cannot enforce MAXPEROWNER; remove it from the session policy")
+)
+
+// Incomplete returns the error for a SESSION LIST or, if revoke is set, a SESSION REVOKE that did
+// not reach all shards.
+func Incomplete(revoke bool, why string) Error {
+	what := "Not all sessions could be listed: "
+	if revoke {
+		what = "Some sessions may still be valid, so repeat the command: "
+	}
+	return Error("INCOMPLETE " + what + strings.Join(strings.Fields(why), " "))
+}

@@ -1,0 +1,94 @@
+package shardctl
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
+	"github.com/holdfast/holdfast/internal/sharding/mesh"
+	"github.com/holdfast/holdfast/store/slotmap"
+)
+
+// Status prints the shards, their migrations and any problems, and reports whether the deployment
+// is healthy.
+func (t *Tool) Status(ctx context.Context) (healthy bool, err error) {
+	d, err := t.survey(ctx, 0)
+	if err != nil {
+		return false, err
+	}
+	var o mesh.Overview
+	var details []string
+	var links []mesh.Finding
+	for _, s := range d {
+		status := mesh.ShardStatus{ID: s.id, Err: s.err}
+		if s.Info != nil {
+			status.Report, o.Now = &s.Report, cmp.Or(o.Now, s.Now)
+			details, links = append(details, describeWork(s)...), append(links, brokenLinks(d, s)...)
+		}
+		o.Shards = append(o.Shards, status)
+	}
+	findings := append(o.Findings(), links...)
+	if len(findings) == 0 {
+		t.printf("Healthy: all %d slots are served.", slotmap.Count)
+	}
+	for _, f := range findings {
+		t.printf("%s", strings.TrimSpace("Problem: "+f.Text+" "+adviceOf(f)))
+	}
+	w, table := tabwriter.NewWriter(t.Out, 0, 0, 2, ' ', 0), o.Table()
+	fmt.Fprintln(w, "\nSHARD\tMASTER\tNODES UP\tKEYS\tMEMORY\tSLOTS\tRANGES")
+	for _, s := range d {
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\n", s.id, describeMaster(s), table.Of(s.id).Len(), cmp.Or(table.Of(s.id).String(), "-"))
+	}
+	if len(details) > 0 {
+		fmt.Fprintf(w, "\n%s\n", strings.Join(details, "\n"))
+	}
+	return len(findings) == 0, w.Flush()
+}
+
+// adviceOf omits the advice to run this very command.
+func adviceOf(f mesh.Finding) string {
+	if f.Kind == mesh.Stalled || f.Kind == mesh.Unserved {
+		return ""
+	}
+	return f.Advice
+}
+
+func describeMaster(s *shard) string {
+	if s.err != nil {
+		return "-\t-\t-\t-"
+	}
+	up := slices.DeleteFunc(slices.Clone(s.Nodes), func(n clusterapi.Node) bool { return n.Down })
+	return fmt.Sprintf("%s\t%d of %d\t%d\t%s", s.addr, len(up), len(s.Nodes), s.Keys, humanize.IBytes(uint64(s.Bytes)))
+}
+
+func describeWork(s *shard) (lines []string) {
+	if out := &s.State.Out; out.ID != 0 {
+		lines = append(lines, fmt.Sprintf("Shard %s is migrating slots %s to shard %s.", s.id, out.Slots, out.Target))
+		if s.Problem != "" {
+			lines = append(lines, "Its last attempt failed: "+s.Problem)
+		}
+	}
+	if !s.State.Garbage.IsZero() {
+		lines = append(lines, fmt.Sprintf("Shard %s is removing the keys of slots that it does not serve.", s.id))
+	}
+	return lines
+}
+
+// brokenLinks reports the shards that this tool can reach, but s cannot.
+func brokenLinks(d deployment, s *shard) (list []mesh.Finding) {
+	for _, other := range d {
+		if why := s.BrokenLinks[other.id]; why != "" && other.err == nil && !other.State.Suspended {
+			list = append(list, mesh.Finding{
+				Kind: mesh.Unavailable, Text: fmt.Sprintf("Shard %s cannot reach shard %s: %s.", s.id, other.id, why),
+				Advice: "Check the network, masteruser, masterauth and the TLS certificates.",
+			})
+		}
+	}
+	return list
+}

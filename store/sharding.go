@@ -1,0 +1,227 @@
+package store
+
+import (
+	"cmp"
+	"encoding/binary"
+	"iter"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/codec"
+	"github.com/holdfast/holdfast/store/ownerpath"
+	"github.com/holdfast/holdfast/store/primacy"
+	"github.com/holdfast/holdfast/store/session"
+	"github.com/holdfast/holdfast/store/slotmap"
+)
+
+// A shard stores the keys of a migration in database 0, like any others. While the slot map says
+// that their slot is not served, the keys are hidden: clients cannot see them, and they do not
+// expire, get evicted or cause events. Releasing or adopting slots therefore takes constant time.
+
+// SlotMap returns the slot map as of the last Update, or nil if the cluster is not sharded. It is
+// lock-free.
+func (s *Store) SlotMap() *slotmap.State { return s.published.slotMap.Load() }
+
+// SlotMap returns the slot map, or nil if the cluster is not sharded.
+func (r *Reader) SlotMap() *slotmap.State { return r.store.sys.SlotMap }
+
+func (s *System) hides(key string) bool {
+	return s.SlotMap != nil && !s.SlotMap.Serves(slotmap.SlotOf(key))
+}
+
+// holds reports whether a key is neither staged nor garbage.
+func (s *System) holds(key string) bool {
+	return s.SlotMap == nil || s.SlotMap.Holds(slotmap.SlotOf(key))
+}
+
+// pins reports whether a key must not expire. Garbage may, which keeps the expiry queue short.
+func (s *System) pins(key string) bool {
+	return s.hides(key) && !s.SlotMap.Garbage.Contains(slotmap.SlotOf(key))
+}
+
+// SetSlotMap replaces the slot map. If the shard stops serving any slots, it records a ClassFlushed
+// event, which invalidates client-side caches and wakes blocked reads.
+func (tx *Tx) SetSlotMap(next *slotmap.State) {
+	if !tx.SlotMap().Served().Minus(next.Served()).IsZero() {
+		tx.events = append(tx.events, Event{Class: ClassFlushed, Name: EventSlotsReleased})
+	}
+	if tx.journaling {
+		tx.changes = append(tx.changes, slotMapChange(next))
+	}
+	tx.setProgress(next)
+}
+
+// setProgress is like SetSlotMap for a change that matters to neither clients nor a standby.
+func (tx *Tx) setProgress(next *slotmap.State) {
+	tx.undo.saveSystem(tx.store.sys)
+	tx.store.sys.SlotMap = next
+}
+
+func slotMapChange(s *slotmap.State) Change { return Change{Kind: ChangedSlotMap, Text: s.Encode()} }
+
+// Stage applies a step of the incoming migration. It calls write, which must change only keys in
+// the migrating slots, and then applies the session records from AppendSessionRecords and
+// TombstoneRecords. After an error, the caller must undo the request.
+func (tx *Tx) Stage(step slotmap.Stage, records []byte, write func() error) error {
+	next, err := slotmap.Step(tx.SlotMap(), step, slotmap.Env{})
+	if err != nil {
+		return err
+	}
+	tx.setProgress(next)
+	events := len(tx.events)
+	tx.staging = true
+	defer func() { tx.staging = false }()
+	if err := write(); err != nil {
+		return err
+	}
+	tx.sessions.settle()
+	tx.staging, tx.events = false, slices.Delete(tx.events, events, len(tx.events))
+	return tx.sessions.stage(records)
+}
+
+// NearlyFull reports whether the dataset is within 10% of maxmemory or of its share of
+// memory-limit.
+func (m *RequestMemory) NearlyFull() bool {
+	limit := min(m.maxData, cmp.Or(m.r.store.sys.Settings.MaxMemory, m.maxData))
+	return m.r.Used() > limit-limit/10
+}
+
+// SweepDue reports whether Tx.Sweep has work to do. It is lock-free.
+func (s *Store) SweepDue() bool { return sweepDue(s.SlotMap(), s.Primacy()) }
+
+func sweepDue(m *slotmap.State, p *primacy.State) bool {
+	return m != nil && !m.Garbage.IsZero() && p.IsPrimary()
+}
+
+// Sweep spends a few milliseconds on removing the keys that the slot map marks as garbage. Database
+// 0 must be selected.
+func (tx *Tx) Sweep() {
+	const keysPerStep = 64
+	m := tx.SlotMap()
+	if !sweepDue(m, tx.Primacy()) {
+		return
+	}
+	cursor := m.Cursor
+	for until := tx.work + maintenanceWork; tx.work < until; tx.sessions.settle() {
+		cursor = tx.Scan(cursor, keysPerStep, func(e *Entry) {
+			if tx.SpendTime(int64(len(e.key()))); m.Garbage.Contains(slotmap.SlotOf(e.key())) {
+				tx.remove(e.entry)
+			}
+		})
+		if cursor == 0 {
+			tx.SetSlotMap(m.Swept(0))
+			return
+		}
+	}
+	tx.setProgress(m.Swept(cursor))
+}
+
+// RemoveHiddenWaiters removes the waiters whose slot is not served, and returns their IDs in
+// unspecified order.
+func (tx *Tx) RemoveHiddenWaiters() []WaitID {
+	return tx.removeWaiters(func(w *Waiter) bool { return slices.ContainsFunc(w.Keys, tx.store.sys.hides) })
+}
+
+// Session records carry the part of the session tables that a migration's target cannot derive from
+// the keys. Each starts with its kind and a name.
+const (
+	sessionRecord   = 's' // key name, owner, start time
+	tombstoneRecord = 't' // policy name, session.Tombstone
+)
+
+func appendRecord(dst []byte, kind byte, name string, words ...uint64) []byte {
+	dst = codec.AppendBytes(append(dst, kind), name)
+	for _, w := range words {
+		dst = binary.LittleEndian.AppendUint64(dst, w)
+	}
+	return dst
+}
+
+// AppendSessionRecords appends the records for the current session and tombstones of a key in
+// database 0. It takes the shared lock.
+func (s *Store) AppendSessionRecords(dst []byte, key string) []byte {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	p := s.sys.Policies.For(0, key)
+	if p == nil {
+		return dst
+	}
+	t, id := s.sessions.find(p), session.IDOf(aliasBytes(key))
+	if found, ok := t.Session(session.Key{ID: id, Hash: s.seeds.hash(aliasBytes(key))}); ok {
+		dst = appendRecord(dst, sessionRecord, key, found.Owner[0], found.Owner[1], uint64(found.Since))
+	}
+	for ts := range t.TombstonesOf(id.WithSlot(key)) {
+		dst = appendRecord(dst, tombstoneRecord, p.Name, ts[:]...)
+	}
+	return dst
+}
+
+// TombstoneRecords yields a record for each block, and for each tombstone in the given slots.
+func (v SessionView) TombstoneRecords(slots slotmap.Set) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for i := range v.tables {
+			for ts := range v.tables[i].TombstonesIn(slots) {
+				if !yield(appendRecord(nil, tombstoneRecord, v.tables[i].Policy.Name, ts[:]...)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// stage applies session records. It ignores those of policies that this shard does not have.
+func (x *sessionRules) stage(records []byte) error {
+	defer x.reset()
+	s, r := x.tx.store, codec.Reader{Rest: records}
+	for len(r.Rest) > 0 && x.tx.Left() >= 0 {
+		kind, name, words := r.Byte(), r.Bytes(), [2]uint64{r.Fixed64(), r.Fixed64()}
+		switch x.tx.work += sessionLookupWork; kind {
+		case sessionRecord:
+			x.stageSession(s.dbs[0].keys.find(s.seeds.hash(name), name), words, int64(r.Fixed64()))
+		case tombstoneRecord:
+			if p := s.sys.Policies.Find(aliasString(name)); p != nil {
+				t := s.sessions.find(p)
+				t.MergeTombstone(x.edit(1), words)
+				x.trim(t)
+			}
+		default:
+			r.Fail()
+		}
+	}
+	if r.Bad {
+		return resp.ErrSyntax
+	}
+	return nil
+}
+
+// stageSession replaces the session of a staged key. A record may be newer than the key's value, in
+// which case another record follows the next write.
+func (x *sessionRules) stageSession(e entry, owner session.Owner, since int64) {
+	if e.header == nil || x.tx.store.sys.holds(e.key()) {
+		return
+	}
+	t := x.tableFor(e)
+	if t == nil {
+		return
+	}
+	s, found := x.lookup(t, e)
+	if !found || s.Owner != owner {
+		if v := x.readOwner(t, e); v.kind != ownerpath.Unreadable && (v.kind != ownerpath.Owned || v.owner != owner) {
+			return
+		}
+	}
+	if found {
+		t.Remove(x.edit(1), &s)
+	}
+	x.setUnreadable(t, s.Key, false)
+	s = x.begin(t, s.Key, owner, max(min(since, x.tx.now), 0))
+	x.cap(t, e, &s)
+}
+
+// withoutHidden removes the sessions of hidden keys from list.
+func (s *Store) withoutHidden(t *session.Table, list []session.Session) []session.Session {
+	if s.sys.SlotMap == nil {
+		return list
+	}
+	return slices.DeleteFunc(list, func(of session.Session) bool { return s.sys.hides(s.entryOf(t, &of).key()) })
+}
