@@ -68,7 +68,7 @@ func TestOptions(t *testing.T) {
 			t.Errorf("%s was accepted", args)
 		}
 	}
-	for args, want := range map[string]int{"": 1, "all -save": len(sections()), "-save -commands SET": 1, "network,latency -delays 500us": 2} {
+	for args, want := range map[string]int{"": 1, "all -save": len(sections()) - 1, "shards": 1, "-save -commands SET": 1, "network,latency -delays 500us": 2} {
 		if chosen, _, err := parse(strings.Fields(args), io.Discard); err != nil || len(chosen) != want {
 			t.Errorf("%q selects %d sections, %v; want %d", args, len(chosen), err, want)
 		}

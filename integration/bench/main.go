@@ -9,6 +9,8 @@
 //
 //	HOLDFAST_FULL=1 go run ./integration/bench all -save
 //
+// The subcommand "shards" prints the figures for docs/guides/sharding.md, and saves nothing.
+//
 // HOLDFAST_FULL adds the servers that "make install-oracles" installs to the PATH.
 //
 // Flags select part of a section, or add an earlier build to the comparison:
@@ -52,6 +54,7 @@ func sections() []section {
 		{"memory", 0, 0, measureMemory},
 		{"failover", 0, 3, measureFailover},
 		{"partition", 10 * time.Second, 0, measurePartition},
+		{"shards", 20 * time.Second, 0, nil}, // see measureShards
 	}
 }
 
@@ -100,7 +103,7 @@ func parse(args []string, progress io.Writer) (chosen []section, o options, err 
 		args = append([]string{"throughput"}, args...)
 	}
 	for name := range strings.SplitSeq(args[0], ",") {
-		matching := slices.DeleteFunc(sections(), func(s section) bool { return name != s.name && name != "all" })
+		matching := slices.DeleteFunc(sections(), func(s section) bool { return name != s.name && (name != "all" || s.measure == nil) })
 		if chosen = append(chosen, matching...); len(matching) == 0 {
 			return nil, o, fmt.Errorf("unknown subcommand %q; see \"go doc ./integration/bench\"", name)
 		}
@@ -178,6 +181,9 @@ func runSections(chosen []section, o options, out io.Writer) error {
 func (s section) run(o options, out io.Writer) error {
 	o.duration, o.rounds = cmp.Or(o.duration, s.duration), cmp.Or(o.rounds, s.rounds)
 	o.warmup = cmp.Or(o.warmup, o.duration/5)
+	if s.measure == nil {
+		return measureShards(o, out)
+	}
 	results, err := s.measure(o)
 	if err != nil {
 		return err
