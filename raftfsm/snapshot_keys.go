@@ -142,7 +142,7 @@ func (w *keyWriter) hash(h collection.Hash) {
 	}
 	for f := range h.All() {
 		if f.ExpireTime != 0 {
-			w.command("HPEXPIREAT", strconv.AppendInt(nil, f.ExpireTime, 10), []byte("FIELDS"), []byte("1"), f.Name)
+			w.command("HPEXPIREAT", f.ExpireArgs()...)
 		}
 	}
 }

@@ -1,6 +1,10 @@
 package rdb
 
-import "strconv"
+import (
+	"strconv"
+
+	"github.com/holdfast/holdfast/internal/redis/effects"
+)
 
 // Limits on each command produced by Commands, so that no command blocks other clients for long.
 const (
@@ -53,12 +57,12 @@ func (r *Record) Commands(maxSize int64, do func(args [][]byte) error) error {
 }
 
 func (r *Record) restore(payload []byte, mode string) [][]byte {
-	args := [][]byte{[]byte("RESTORE"), r.Key, formatInt(r.ExpireTime), payload, []byte(mode), []byte("ABSTTL")}
+	args := [][]byte{[]byte("RESTORE"), r.Key, effects.Number(r.ExpireTime), payload, []byte(mode), []byte("ABSTTL")}
 	switch {
 	case r.Idle > 0:
-		args = append(args, []byte("IDLETIME"), formatInt(r.Idle))
+		args = append(args, []byte("IDLETIME"), effects.Number(r.Idle))
 	case r.Freq > 0:
-		args = append(args, []byte("FREQ"), formatInt(r.Freq))
+		args = append(args, []byte("FREQ"), effects.Number(r.Freq))
 	}
 	return args
 }
@@ -97,7 +101,7 @@ func (c *commands) finish() error {
 	}
 	// Set the expire time again, because the key may have expired after the RESTORE and been
 	// recreated by a later command.
-	return c.do([][]byte{[]byte("PEXPIREAT"), c.record.Key, formatInt(c.record.ExpireTime)})
+	return c.do([][]byte{[]byte("PEXPIREAT"), c.record.Key, effects.Number(c.record.ExpireTime)})
 }
 
 func (c *commands) flush() error {
@@ -124,7 +128,7 @@ func (c *commands) flush() error {
 	}
 	for i := range elements {
 		if e := &elements[i]; e.ExpireTime != 0 {
-			if err := c.do([][]byte{[]byte("HPEXPIREAT"), c.record.Key, formatInt(e.ExpireTime), []byte("FIELDS"), []byte("1"), e.Name}); err != nil {
+			if err := c.do([][]byte{[]byte("HPEXPIREAT"), c.record.Key, effects.Number(e.ExpireTime), []byte("FIELDS"), []byte("1"), e.Name}); err != nil {
 				return err
 			}
 		}

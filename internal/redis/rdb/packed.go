@@ -3,6 +3,8 @@ package rdb
 import (
 	"encoding/binary"
 	"iter"
+
+	"github.com/holdfast/holdfast/internal/redis/effects"
 )
 
 // zipList iterates over the entries of a ziplist:
@@ -33,7 +35,7 @@ func (r *Reader) zipList(packed []byte) iter.Seq[[]byte] {
 		case first == 0xfe:
 			return c.int(1)
 		case first > 0xf0 && first < 0xfe:
-			return formatInt(int64(first&0x0f) - 1)
+			return effects.Number(int64(first&0x0f) - 1)
 		}
 		c.bad = true
 		return nil
@@ -77,12 +79,12 @@ func backLength(n int) (size uint64, padded bool) {
 func (c *cursor) listPackData() []byte {
 	switch first := c.byte(); {
 	case first < 0x80:
-		return formatInt(int64(first))
+		return effects.Number(int64(first))
 	case first < 0xc0:
 		return c.take(uint64(first & 0x3f))
 	case first < 0xe0:
 		n := int64(first&0x1f)<<8 | int64(c.byte())
-		return formatInt(n << 51 >> 51) // sign-extend from 13 bits
+		return effects.Number(n << 51 >> 51) // sign-extend from 13 bits
 	case first < 0xf0:
 		return c.take(uint64(first&0x0f)<<8 | uint64(c.byte()))
 	case first == 0xf0:
@@ -103,7 +105,7 @@ func (c *cursor) listPackData() []byte {
 // int reads a signed little-endian integer and returns it as a decimal string.
 func (c *cursor) int(size uint64) []byte {
 	unused := 64 - 8*size
-	return formatInt(int64(c.uint(size)<<unused) >> unused)
+	return effects.Number(int64(c.uint(size)<<unused) >> unused)
 }
 
 func bigEndian(b []byte) (n uint64) {

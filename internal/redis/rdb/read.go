@@ -260,5 +260,3 @@ func (r *Reader) readString() []byte {
 	r.in.bad = true
 	return nil
 }
-
-func formatInt(n int64) []byte { return strconv.AppendInt(make([]byte, 0, 20), n, 10) }
