@@ -197,7 +197,7 @@ func TestIndexingPausesWhenMemoryIsFull(t *testing.T) {
 		return r.store.Used() - before
 	}
 	r.leaveMemory(0)
-	if added := step(); added != 0 || r.store.SessionMaintenanceDue(r.fsm.Now()) {
+	if added := step(); added != 0 || r.store.MaintenanceDue(r.fsm.Now()) {
 		t.Errorf("indexing continues, and has added %d bytes", added)
 	}
 	if r.leaveMemory(1 << 20); step() == 0 {

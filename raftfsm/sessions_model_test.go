@@ -238,7 +238,7 @@ func (r *policyRun) writes(form int) {
 func (r *policyRun) maintain(scan bool) {
 	const tombstoneSlack = 1000
 	st := r.nodes[0].store
-	for st.SessionMaintenanceDue(r.now + tombstoneSlack) {
+	for st.MaintenanceDue(r.now + tombstoneSlack) {
 		r.apply(raftfsm.SessionsEntry(r.now))
 	}
 	r.m.maintain(scan)

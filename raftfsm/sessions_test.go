@@ -107,7 +107,7 @@ func TestRulesApplyWhileIndexing(t *testing.T) {
 	}
 	l.do(webPolicy)
 	logouts := 0
-	for ; l.nodes[0].store.SessionMaintenanceDue(l.now); l.apply(raftfsm.SessionsEntry(l.now)) {
+	for ; l.nodes[0].store.MaintenanceDue(l.now); l.apply(raftfsm.SessionsEntry(l.now)) {
 		l.restart(func() {
 			for _, logout := range slices.Repeat([]string{"del KEY", "set KEY {}", "rename KEY other; del other", "pexpire KEY 0"}, 10) {
 				l.do(strings.ReplaceAll(logout+`; mset KEY {"u":1} KEY {"u":1}; set KEY:new {}`, "KEY", fmt.Sprint("s:", logouts)))
@@ -259,7 +259,7 @@ func TestRestoreUndoesLowMaxAge(t *testing.T) {
 	}
 	l.now = 3000
 	l.do(strings.Replace(webPolicy, "60", "3", 1))
-	for l.now++; l.nodes[0].store.SessionMaintenanceDue(l.now); {
+	for l.now++; l.nodes[0].store.MaintenanceDue(l.now); {
 		l.apply(raftfsm.SessionsEntry(l.now))
 	}
 	for _, expireTime := range []string{" 4000", " 61000"} {

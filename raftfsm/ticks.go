@@ -56,8 +56,7 @@ func (p *Proposer) expireCycle(ctx context.Context, buf []store.ExpiredKey) {
 // maintain executes a step of background work if one is due, and reports whether it did.
 func (p *Proposer) maintain(ctx context.Context) bool {
 	f := p.cfg.FSM
-	due := p.Established() != 0 && (f.cfg.Store.SweepDue() || f.cfg.Store.SessionMaintenanceDue(f.Now()))
-	return due && p.put(ctx, []byte{byte(unitMaintenance)}) == nil
+	return p.Established() != 0 && f.cfg.Store.MaintenanceDue(f.Now()) && p.put(ctx, []byte{byte(unitMaintenance)}) == nil
 }
 
 // ExpireAll removes all keys that have expired, and waits until their removal is applied locally.

@@ -129,13 +129,6 @@ func (s *Store) usage() usage {
 	return usage{total: s.total.total + tables, heap: s.total.heap + tables}
 }
 
-func (s *Store) recountTotal() {
-	*s.total = usage{}
-	for i := range s.dbs {
-		s.total.add(s.dbs[i].keys.used, 1)
-	}
-}
-
 func (v *Evictor) evictable() (n int) {
 	for _, d := range v.store.dbs {
 		n += d.keys.evictable(v.policy)

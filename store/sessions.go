@@ -187,7 +187,7 @@ func (r *Reader) EachSession(p *session.Policy, owner []byte, fn func(s *session
 	defer r.Select(r.db)
 	r.Select(p.DB)
 	t := r.store.sessions.find(p)
-	list := r.store.withoutHidden(t, t.Oldest(session.OwnerOf(owner), session.MaxBatch))
+	list := withoutHidden(r.store, t, t.Oldest(session.OwnerOf(owner), session.MaxBatch))
 	r.Spend(sessionLookupWork + sessionHashWork*int64(len(owner)) + sessionRecordWork*int64(len(list)))
 	for i := range list {
 		if e := r.live(r.store.entryOf(t, &list[i])); e != nil {
@@ -209,13 +209,13 @@ func (tx *Tx) RevokeSessions(r *session.Revocation) (ended, remaining int) {
 		x.block(t, owner, *r.Block)
 	}
 	if r.Only != nil {
-		list := x.dropExpired(t, tx.store.withoutHidden(t, t.WithID(owner, *r.Only)))
+		list := x.dropExpired(t, withoutHidden(tx.store, t, t.WithID(owner, *r.Only)))
 		x.endAll(t, list, session.Revoked)
 		return len(list), 0
 	}
 	list := slices.DeleteFunc(t.Oldest(owner, session.MaxBatch+1), func(s session.Session) bool { return !r.Selects(s.ID) })
 	selected := len(list)
-	list = tx.store.withoutHidden(t, list)
+	list = withoutHidden(tx.store, t, list)
 	hidden := selected - len(list)
 	list = x.dropExpired(t, list[:min(len(list), session.MaxBatch)])
 	x.endAll(t, list, session.Revoked)
@@ -285,9 +285,9 @@ func mayScan(t *session.Table, full bool) bool {
 	return t.State != session.Ready && (t.State != session.Indexing || !full)
 }
 
-// SessionMaintenanceDue reports whether Tx.MaintainSessions should run at the given time (ms). It
-// takes the shared lock.
-func (s *Store) SessionMaintenanceDue(now int64) bool {
+// MaintenanceDue reports whether Tx.MaintainSessions or Tx.Sweep should run at the given time
+// (ms). It takes the shared lock.
+func (s *Store) MaintenanceDue(now int64) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	budget := s.MemoryBudget()
@@ -297,7 +297,7 @@ func (s *Store) SessionMaintenanceDue(now int64) bool {
 			return true
 		}
 	}
-	return false
+	return s.sys.sweepDue()
 }
 
 // SessionView is the state of the session policies in a frozen view. It is immutable, and remains

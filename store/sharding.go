@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/codec"
 	"github.com/holdfast/holdfast/store/ownerpath"
-	"github.com/holdfast/holdfast/store/primacy"
 	"github.com/holdfast/holdfast/store/session"
 	"github.com/holdfast/holdfast/store/slotmap"
 )
@@ -86,11 +85,8 @@ func (m *RequestMemory) NearlyFull() bool {
 	return m.r.Used() > limit-limit/10
 }
 
-// SweepDue reports whether Tx.Sweep has work to do. It is lock-free.
-func (s *Store) SweepDue() bool { return sweepDue(s.SlotMap(), s.Primacy()) }
-
-func sweepDue(m *slotmap.State, p *primacy.State) bool {
-	return m != nil && !m.Garbage.IsZero() && p.IsPrimary()
+func (s *System) sweepDue() bool {
+	return s.SlotMap != nil && !s.SlotMap.Garbage.IsZero() && s.Primacy.IsPrimary()
 }
 
 // Sweep spends a few milliseconds on removing the keys that the slot map marks as garbage. Database
@@ -98,7 +94,7 @@ func sweepDue(m *slotmap.State, p *primacy.State) bool {
 func (tx *Tx) Sweep() {
 	const keysPerStep = 64
 	m := tx.SlotMap()
-	if !sweepDue(m, tx.Primacy()) {
+	if !tx.store.sys.sweepDue() {
 		return
 	}
 	cursor := m.Cursor
@@ -139,7 +135,7 @@ func appendRecord(dst []byte, kind byte, name string, words ...uint64) []byte {
 
 // AppendSessionRecords appends the records for the current session and tombstones of a key in
 // database 0. It takes the shared lock.
-func (s *Store) AppendSessionRecords(dst []byte, key string) []byte {
+func AppendSessionRecords(dst []byte, s *Store, key string) []byte {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	p := s.sys.Policies.For(0, key)
@@ -219,7 +215,7 @@ func (x *sessionRules) stageSession(e entry, owner session.Owner, since int64) {
 }
 
 // withoutHidden removes the sessions of hidden keys from list.
-func (s *Store) withoutHidden(t *session.Table, list []session.Session) []session.Session {
+func withoutHidden(s *Store, t *session.Table, list []session.Session) []session.Session {
 	if s.sys.SlotMap == nil {
 		return list
 	}

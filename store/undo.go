@@ -208,7 +208,10 @@ func (tx *Tx) revert(c *change) {
 		}
 		if c.saved.databases != nil {
 			copy(tx.store.dbs, c.saved.databases)
-			tx.store.recountTotal()
+			*tx.store.total = usage{}
+			for _, d := range tx.store.dbs {
+				tx.store.total.add(d.keys.used, 1)
+			}
 		}
 		return
 	case flushed:

@@ -49,13 +49,7 @@ func (r *Reader) Unchanged(key []byte, version uint64) bool {
 	if e := r.lookup(hash, key); e != nil {
 		return r.watchVersion(e) == version
 	}
-	// If the key was created and removed in the meantime, lastRemoval returns a higher operation
-	// number.
-	return version&absent != 0 && r.lastRemoval(hash) <= version&^absent
-}
-
-// lastRemoval returns an upper bound on the version of any removed key with this hash in the
-// selected database.
-func (r *Reader) lastRemoval(hash uint64) uint64 {
-	return max(r.store.dbs[r.db].epoch, r.keys().removal(shardOf(hash)))
+	// If the key was created and removed in the meantime, lastRemoval is a higher operation number.
+	lastRemoval := max(r.store.dbs[r.db].epoch, r.keys().removal(shardOf(hash)))
+	return version&absent != 0 && lastRemoval <= version&^absent
 }

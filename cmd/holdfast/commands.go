@@ -86,7 +86,7 @@ func (p program) rootCommand() *cobra.Command {
 
 // printRootHelp prints the top-level help. Unlike cobra's default, it fits on an 80x24 screen.
 func printRootHelp(root *cobra.Command) {
-	root.Printf("%s\n\nRun a node:  holdfast %s\nExample:     %s\n\nCommands:\n", root.Short, directiveArgs, root.Example)
+	root.Printf("%s\nRun a node:  holdfast %s\nExample:     %s\n\nCommands:\n", root.Short, directiveArgs, root.Example)
 	for _, cmd := range root.Commands() {
 		if cmd.IsAvailableCommand() {
 			root.Printf("  %-13s %s\n", cmd.Name(), cmd.Short)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"net"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -33,7 +34,7 @@ one of its nodes. Every command can be interrupted and run again.`,
 		Long: `Link the cluster of the node at HOST:PORT to all shards. It must be empty, and have the
 same users, session policies and functions. It serves no slots until some are moved to it.`,
 		Example: "  holdfast shard add 10.0.2.1:6379 --server 10.0.1.1:6379",
-	}, cobra.ExactArgs(1), withArg((*shardctl.Tool).Add)), p.withShardTool(&cobra.Command{
+	}, cobra.MatchAll(cobra.ExactArgs(1), hostPortArgs), withArg((*shardctl.Tool).Add)), p.withShardTool(&cobra.Command{
 		Use:     "rebalance",
 		Short:   "Give all shards the same number of slots",
 		Long:    "Migrate slots with their keys in batches, while applications keep running.",
@@ -70,7 +71,7 @@ FUNCTION FLUSH on every shard. Flags must precede the command.`,
 		Example: "  holdfast shard apply --server 10.0.1.1:6379 ACL DELUSER alice",
 	}
 	cmd.Flags().SetInterspersed(false) // ACL rules can start with a dash
-	return p.withShardTool(cmd, cobra.MinimumNArgs(2), (*shardctl.Tool).Apply)
+	return p.withShardTool(cmd, func(_ *cobra.Command, args []string) error { return shardctl.CheckApply(args) }, (*shardctl.Tool).Apply)
 }
 
 func (p program) shardRepairCommand() *cobra.Command {
@@ -86,10 +87,19 @@ shard that now runs at other addresses. Every shard must be available or declare
 	}
 	cmd.Flags().StringSliceVar(&o.Lost, "lost", nil, "forget the shards with these `IDS`, whose nodes must stay stopped")
 	cmd.Flags().BoolVar(&o.AcceptLoss, "accept-loss", false, "also serve the slots whose keys are missing or stale")
-	return p.withShardTool(cmd, cobra.ArbitraryArgs, func(t *shardctl.Tool, ctx context.Context, args []string) error {
+	return p.withShardTool(cmd, hostPortArgs, func(t *shardctl.Tool, ctx context.Context, args []string) error {
 		o.Addrs = args
 		return t.Repair(ctx, o)
 	})
+}
+
+func hostPortArgs(_ *cobra.Command, args []string) error {
+	for _, arg := range args {
+		if _, _, err := net.SplitHostPort(arg); err != nil {
+			return errors.New("addresses must have the form HOST:PORT")
+		}
+	}
+	return nil
 }
 
 // shardAction has the form of a method of shardctl.Tool.
@@ -140,8 +150,8 @@ func (p program) withShardTool(cmd *cobra.Command, checkArgs cobra.PositionalArg
 	})
 	if checkArgs != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
-			if checkArgs(cmd, args) != nil {
-				return usagef("expected: holdfast shard %s", cmd.Use)
+			if err := checkArgs(cmd, args); err != nil {
+				return usageError{err}
 			}
 			return nil
 		}

@@ -29,6 +29,7 @@ var oversized = map[string]string{
 	"internal/redis/lua.State":         "all VM operations share one stack and one budget, on the hot path",
 	"internal/redis/lua.builder":       "a single-pass compiler: parsing and code generation update the same function state",
 	"respserver.client":                "pipelines, transactions and the CLIENT commands share the state of one connection",
+	"store.System":                     "a record with one field for each kind of replicated state",
 	"store.Tx":                         "a write transaction exposes all methods of the embedded Reader, on the hot path",
 }
 

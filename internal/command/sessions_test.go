@@ -43,7 +43,7 @@ func revoked(ended, remaining int) string {
 }
 
 func (m *memory) finishIndexing() {
-	for m.store.SessionMaintenanceDue(m.now) {
+	for m.store.MaintenanceDue(m.now) {
 		m.store.Update(m.now, 0, (*store.Tx).MaintainSessions)
 	}
 }

@@ -14,7 +14,7 @@ var shardDirectives = []Directive{
 	{
 		Name: "cluster-client-port", Group: groupShard, Default: "0",
 		Short: "Port for Redis Cluster clients.",
-		Long: "Clients see a single shard that owns all slots; see [the client guide](../guides/clients.md#redis-cluster). Set it on every node. 0 disables it. " +
+		Long: "Unless the cluster is sharded, clients see one shard with all slots; see [the client guide](../guides/clients.md#redis-cluster). Set it on every node. 0 disables it. " +
 			"This is not Redis's `cluster-port`, which is used for the cluster bus.",
 		kind: portKind(func(c *Config) *int { return &c.ClusterClientPort }),
 	},

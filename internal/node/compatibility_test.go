@@ -21,7 +21,7 @@ import (
 // or group names prefixed with @.
 var reasons = []struct{ which, why string }{
 	{"xcfgset xidmprecord", "Added in Redis 8.6 for idempotent producers, which are not supported. An import skips them."},
-	{"@cluster restore-asking trimslots", "There is only one shard, and its membership is managed by Raft."},
+	{"@cluster restore-asking trimslots", "`holdfast shard` manages shards and slots, and Raft manages each shard's members."},
 	{"@json @search @time-series @bloom @cuckoo @count-min-sketch @top-k @t-digest", "Redis 8 provides these through modules, which are not supported."},
 	{"@array @vector-set", "These Redis 8 types are not needed for sessions."},
 	{"increx", "Added in Redis 8.8. Use a transaction or a script instead."},

@@ -75,8 +75,8 @@ func (e *encoder) change(c *store.Change) {
 	if !e.translate(c) {
 		e.err = cmp.Or(e.err, errors.New("a write is too large to be sent as commands"))
 	}
-	if e.records = e.store.AppendSessionRecords(e.records, c.Key); c.Kind == store.MovedKey {
-		e.records = e.store.AppendSessionRecords(e.records, c.Text)
+	if e.records = store.AppendSessionRecords(e.records, e.store, c.Key); c.Kind == store.MovedKey {
+		e.records = store.AppendSessionRecords(e.records, e.store, c.Text)
 	}
 }
 

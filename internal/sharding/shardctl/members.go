@@ -148,12 +148,18 @@ func (t *Tool) Remove(ctx context.Context, name string) error {
 // keys, and can be repeated.
 var appliable = []string{"ACL SETUSER", "ACL DELUSER", "SESSION POLICY", "FUNCTION LOAD", "FUNCTION DELETE", "FUNCTION FLUSH"}
 
-// Apply executes a command that changes users, session policies or functions on every available
-// shard. It returns an error unless the command has succeeded on all shards.
-func (t *Tool) Apply(ctx context.Context, args []string) error {
+// CheckApply returns an error unless args is a command that changes users, session policies or
+// functions.
+func CheckApply(args []string) error {
 	if len(args) < 2 || !slices.Contains(appliable, strings.ToUpper(args[0]+" "+args[1])) {
 		return fmt.Errorf("the command must be one of %s", strings.Join(appliable, ", "))
 	}
+	return nil
+}
+
+// Apply executes a command that CheckApply accepts on every available shard. It returns an error
+// unless the command has succeeded on all shards.
+func (t *Tool) Apply(ctx context.Context, args []string) error {
 	return t.onEachShard(ctx, func(s *shard) error {
 		_, err := t.do(ctx, s.addr, args...)
 		if errors.Is(err, resp.ErrNoLibrary) { // deleted by an earlier run
