@@ -179,11 +179,16 @@ func TestCategoriesAgreeWithFlags(t *testing.T) {
 			if c.In("fast") == c.In("slow") {
 				t.Error("command must be either fast or slow")
 			}
+			// These commands bypass key permissions, so +@read and +@write must not grant them.
+			betweenShards := strings.HasPrefix(s.FullName(), "shard|")
+			if betweenShards && (c.In("read") || c.In("write")) {
+				t.Errorf("categories %q are open to applications", c.Categories())
+			}
 			for name, implied := range map[string][]string{
 				"write": {"write"}, "admin": {"admin", "dangerous"}, "pubsub": {"pubsub"}, "blocking": {"blocking"}, "fast": {"fast"},
 			} {
 				for _, category := range implied {
-					if has(name) && !c.In(category) {
+					if has(name) && !c.In(category) && (name != "write" || !betweenShards) {
 						t.Errorf("command has flag %s but not category %q", name, category)
 					}
 				}
