@@ -66,8 +66,8 @@ func (p program) shardApplyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply [flags] COMMAND [ARG ...]",
 		Short: "Change users, policies or functions on all shards",
-		Long: `Execute ACL SETUSER, ACL DELUSER, SESSION POLICY, FUNCTION LOAD, FUNCTION DELETE or
-FUNCTION FLUSH on every shard. Flags must precede the command.`,
+		Long: `Execute ACL SETUSER, ACL DELUSER, SESSION POLICY, FUNCTION LOAD REPLACE,
+FUNCTION DELETE or FUNCTION FLUSH on every shard. Flags must precede the command.`,
 		Example: "  holdfast shard apply --server 10.0.1.1:6379 ACL DELUSER alice",
 	}
 	cmd.Flags().SetInterspersed(false) // ACL rules can start with a dash
@@ -83,9 +83,10 @@ func (p program) shardRepairCommand() *cobra.Command {
 recovered or promoted serves no slots until this command has run. Name one node of each
 shard that now runs at other addresses. Every shard must be available or declared lost.`,
 		Example: `  holdfast shard repair --server 10.0.1.1:6379
-  holdfast shard repair 10.1.2.1:6379 10.1.3.1:6379 --server 10.1.1.1:6379`,
+  holdfast shard repair 10.1.2.1:6379 10.1.3.1:6379 --shards 3 --server 10.1.1.1:6379`,
 	}
 	cmd.Flags().StringSliceVar(&o.Lost, "lost", nil, "forget the shards with these `IDS`, whose nodes must stay stopped")
+	cmd.Flags().IntVar(&o.Shards, "shards", 0, "expect `N` shards; required if all were restored or promoted")
 	cmd.Flags().BoolVar(&o.AcceptLoss, "accept-loss", false, "also serve the slots whose keys are missing or stale")
 	return p.withShardTool(cmd, hostPortArgs, func(t *shardctl.Tool, ctx context.Context, args []string) error {
 		o.Addrs = args

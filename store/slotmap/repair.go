@@ -59,9 +59,10 @@ func (e Repair) apply(s *State, env Env) error {
 
 // RepairPlan is the result of PlanRepair.
 type RepairPlan struct {
-	Table   Table
-	Stale   Set // slots whose only keys predate a later migration
-	Missing Set // slots whose keys no shard holds
+	Table     Table
+	Stale     Set // slots whose only keys predate a later migration
+	Contested Set // slots that several shards serve, because an earlier repair omitted a shard
+	Missing   Set // slots whose keys no shard holds
 }
 
 // PlanRepair assigns every slot to one of the given shards, of which there must be at least one. A
@@ -77,6 +78,10 @@ func PlanRepair(shards []*State) (p RepairPlan) {
 	p.Stale = setOf(edges, func(slot int) bool {
 		h := holder(shards, slot)
 		return h != nil && !h.Serves(slot) && migrated(h.Table.At(slot), latest.At(slot))
+	})
+	p.Contested = setOf(edges, func(slot int) bool {
+		h := holder(shards, slot)
+		return slices.ContainsFunc(shards, func(s *State) bool { return s != h && s.Serves(slot) })
 	})
 	p.Table = tableOf(edges, func(slot int) Assignment {
 		a := latest.At(slot)
@@ -97,7 +102,9 @@ func holder(shards []*State, slot int) (best *State) {
 		case !s.Holds(slot):
 		case best == nil, s.Serves(slot) && !best.Serves(slot):
 			best = s
-		case s.Serves(slot) == best.Serves(slot) && s.Table.At(slot).Epoch > best.Table.At(slot).Epoch:
+		case s.Serves(slot) && s.Table.At(slot).Epoch%repairStep > best.Table.At(slot).Epoch%repairStep:
+			best = s // the slot has migrated to s, and a repair gave it to a stale copy as well
+		case !best.Serves(slot) && s.Table.At(slot).Epoch > best.Table.At(slot).Epoch:
 			best = s
 		}
 	}

@@ -169,7 +169,9 @@ func (s *State) Suspend() *State {
 func (s *State) Rewind(past *State) *State {
 	switch {
 	case past.Joined():
-		return past.Suspend()
+		next := past.Suspend()
+		next.setPeers(s.Peers) // a repair must include the shards that were added since
+		return next
 	case !s.Joined():
 		return s
 	}

@@ -146,12 +146,13 @@ func (t *Tool) Remove(ctx context.Context, name string) error {
 
 // appliable lists the commands that Apply accepts. All of them change replicated state other than
 // keys, and can be repeated.
-var appliable = []string{"ACL SETUSER", "ACL DELUSER", "SESSION POLICY", "FUNCTION LOAD", "FUNCTION DELETE", "FUNCTION FLUSH"}
+var appliable = []string{"ACL SETUSER", "ACL DELUSER", "SESSION POLICY", "FUNCTION LOAD REPLACE", "FUNCTION DELETE", "FUNCTION FLUSH"}
 
 // CheckApply returns an error unless args is a command that changes users, session policies or
 // functions.
 func CheckApply(args []string) error {
-	if len(args) < 2 || !slices.Contains(appliable, strings.ToUpper(args[0]+" "+args[1])) {
+	line := strings.ToUpper(strings.Join(args, " ")) + " "
+	if !slices.ContainsFunc(appliable, func(name string) bool { return strings.HasPrefix(line, name+" ") }) {
 		return fmt.Errorf("the command must be one of %s", strings.Join(appliable, ", "))
 	}
 	return nil

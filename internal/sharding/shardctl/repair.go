@@ -13,9 +13,12 @@ import (
 
 // RepairOptions holds the arguments of Repair.
 type RepairOptions struct {
-	Addrs      []string // one node of each shard that the others know by other addresses
-	Lost       []string // IDs of the shards to forget
-	AcceptLoss bool     // also assign the slots whose keys are missing or stale
+	Addrs []string // one node of each shard that the others know by other addresses
+	Lost  []string // IDs of the shards to forget
+	// Shards, if not 0, is the number of shards that must take part. It is required if all are
+	// copies, which do not know about shards that were added later.
+	Shards     int
+	AcceptLoss bool // also assign the slots whose keys are missing or stale
 }
 
 // Repair assigns every slot to exactly one shard, after shards were restored, replaced by their
@@ -26,6 +29,9 @@ func (t *Tool) Repair(ctx context.Context, o RepairOptions) error {
 		return err
 	}
 	if _, err := planRepair(d, o.AcceptLoss); err != nil {
+		return err
+	}
+	if err := checkComplete(d, o.Shards); err != nil {
 		return err
 	}
 	generation := rand.Text()
@@ -50,6 +56,17 @@ func (t *Tool) Repair(ctx context.Context, o RepairOptions) error {
 	return nil
 }
 
+func checkComplete(d deployment, want int) error {
+	switch {
+	case want == 0 && !slices.ContainsFunc(d, func(s *shard) bool { return !s.State.Suspended }):
+		return fmt.Errorf("only restored or promoted shards were found, and they may not know about shards that were added later. "+
+			"Add the address of any shard that is missing, or confirm the number of shards with --shards %d", len(d))
+	case want != 0 && want != len(d):
+		return fmt.Errorf("--shards is %d, but the repair found %d; add the address of any shard that is missing", want, len(d))
+	}
+	return nil
+}
+
 func planRepair(d deployment, acceptLoss bool) (slotmap.RepairPlan, error) {
 	var states []*slotmap.State
 	for _, s := range d {
@@ -65,6 +82,9 @@ func planRepair(d deployment, acceptLoss bool) (slotmap.RepairPlan, error) {
 func losses(p *slotmap.RepairPlan) (list []string) {
 	if !p.Missing.IsZero() {
 		list = append(list, fmt.Sprintf("no shard has the keys of slots %s", p.Missing))
+	}
+	if !p.Contested.IsZero() {
+		list = append(list, fmt.Sprintf("several shards serve slots %s, and only the one that they last migrated to would keep its keys", p.Contested))
 	}
 	if !p.Stale.IsZero() {
 		list = append(list, fmt.Sprintf("the keys of slots %s predate a later migration, so serving them can undo logouts", p.Stale))
