@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Redis Cluster clients connect through separate ports; see ServeCluster. They see one database, and
-// nodes other than the master redirect them with MOVED.
+// Redis Cluster clients connect through separate ports; see ServeCluster. They see one database,
+// and nodes other than the master redirect them with MOVED.
 
 // Shard locates the master for Redis Cluster clients.
 type Shard interface {
@@ -64,14 +64,15 @@ func (c *client) slot(e *entry, args [][]byte) (int, error) {
 
 // slotOf returns the hash slot of a command's keys. A script or command that may access keys
 // without naming any gets a slot that this shard serves, so that a MOVED reply leads to the master.
-// So does PUBLISH on a removed shard, whose messages no other shard would receive.
+// A removed shard also redirects Pub/Sub commands, because no other shard would receive its
+// messages, and its users are no longer kept up to date.
 func (s *Server) slotOf(e *entry, args [][]byte) (int, error) {
 	slot, err := e.spec.Slot(args)
 	if slot != command.NoSlot {
 		return slot, err
 	}
 	switch m := s.slotMap(); {
-	case e.spec.Do.Script == nil && !e.spec.Has(command.FlagImplicitKeys) && (m == nil || !m.Removed || !e.spec.Publishes()):
+	case e.spec.Do.Script == nil && !e.spec.Has(command.FlagImplicitKeys) && (m == nil || !m.Removed || e.spec.Channels == command.NoChannels):
 	case m == nil:
 		slot = 0
 	default:

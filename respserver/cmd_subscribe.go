@@ -146,8 +146,8 @@ func (c *client) syncMessages() bool {
 // replies are off. The confirmation includes a subscription count, in which shard channels are
 // counted separately from other channels and patterns.
 func (k *topicKind) confirm(c *client, what string, name resp.Value) {
-	if c.pushes.sub != nil {
-		c.info.subs[k.Kind].Store(int32(c.pushes.sub.Len(k.Kind)))
+	if sub := c.info.topics.Load(); sub != nil {
+		c.info.subs[k.Kind].Store(int32(sub.Len(k.Kind)))
 	}
 	n := c.info.subscriptions()
 	if k.Kind == pubsub.ToShard {

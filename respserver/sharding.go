@@ -40,7 +40,11 @@ func (s *Server) slotMap() *slotmap.State {
 
 // spansShards reports whether a command runs on all shards.
 func (s *Server) spansShards(spec *command.Spec) bool {
-	return spec.Has(command.FlagImplicitKeys) && s.slotMap() != nil
+	if !spec.Has(command.FlagImplicitKeys) {
+		return false
+	}
+	m := s.slotMap()
+	return m != nil && !m.Removed
 }
 
 // redirectToShard returns the error for a command whose slot this shard was not serving.
@@ -92,13 +96,18 @@ func runOnAllShards(c *client, s *step) {
 }
 
 // SlotMapChanged must be called after each log entry or snapshot that changes the slot map. As
-// Redis does, it unsubscribes clients from the shard channels of slots that have moved away. It does
-// not block.
+// Redis does, it unsubscribes clients from the shard channels of slots that have moved away. It
+// does not block.
 func (s *Server) SlotMapChanged(prev, cur *slotmap.State) {
+	if cur.Joined() && cur.Removed && prev.Joined() && !prev.Removed {
+		s.CloseTracking() // includes the subscribers; see slotOf
+	}
 	if prev.Served().Minus(cur.Served()).IsZero() {
 		return
 	}
-	for _, c := range s.clients() {
+	s.mu.Lock() // a registered client keeps the server from finishing its wait for tasks
+	defer s.mu.Unlock()
+	for _, c := range s.mu.clients {
 		if c.info.subs[pubsub.ToShard].Load() > 0 {
 			s.tasks.conns.Go(func() { c.pushes.send(func() { dropMovedChannels(c) }) })
 		}
@@ -108,7 +117,7 @@ func (s *Server) SlotMapChanged(prev, cur *slotmap.State) {
 // dropMovedChannels ends the client's subscriptions to shard channels that are served elsewhere.
 // The caller must hold the reply lock.
 func dropMovedChannels(c *client) {
-	m, sub, k := c.srv.slotMap(), c.pushes.sub, &topicKinds[pubsub.ToShard]
+	m, sub, k := c.srv.slotMap(), c.info.topics.Load(), &topicKinds[pubsub.ToShard]
 	if m == nil || sub == nil {
 		return
 	}
