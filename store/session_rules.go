@@ -22,8 +22,8 @@ import (
 // Writes are collected and evaluated when their command has finished, so only a command's net
 // effect counts. Expiry and eviction end a session immediately, because the same command may write
 // the key again. A cluster that rejects writes applies only the first two rules, because its keys
-// must stay equal to its peer's. For the same reason, a shard only tracks the sessions of staged keys,
-// and gets their tombstones from the migration's source.
+// must stay equal to its peer's. For the same reason, a shard only tracks the sessions of staged
+// keys, and gets their tombstones from the migration's source.
 type sessionRules struct {
 	tx      *Tx
 	pending []keyWrite

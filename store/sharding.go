@@ -75,7 +75,7 @@ func (tx *Tx) Stage(step slotmap.Stage, records []byte, write func() error) erro
 	}
 	tx.sessions.settle()
 	tx.staging, tx.events = false, slices.Delete(tx.events, events, len(tx.events))
-	return tx.sessions.stage(records)
+	return tx.StageSessions(records)
 }
 
 // NearlyFull reports whether the dataset is within 10% of maxmemory or of its share of
@@ -165,8 +165,12 @@ func (v SessionView) TombstoneRecords(slots slotmap.Set) iter.Seq[[]byte] {
 	}
 }
 
-// stage applies session records. It ignores those of policies that this shard does not have.
-func (x *sessionRules) stage(records []byte) error {
+// StageSessions applies session records. It ignores those of policies that the cluster lacks.
+func (tx *Tx) StageSessions(records []byte) error {
+	if tx.journaling && len(records) > 0 {
+		tx.changes = append(tx.changes, Change{Kind: StagedSessions, Text: string(records)})
+	}
+	x := &tx.sessions
 	defer x.reset()
 	s, r := x.tx.store, codec.Reader{Rest: records}
 	for len(r.Rest) > 0 && x.tx.Left() >= 0 {

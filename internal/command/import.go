@@ -167,8 +167,8 @@ func (sc *ScriptContext) applyEffect(e *Effect) error {
 	}
 	spec, err := sc.outer.Spec.table.Lookup(e.Args)
 	switch {
-	case string(e.Args[0]) == SlotMapEffect:
-		return sc.followSlotMap(e)
+	case e.IsShardState():
+		return sc.followShard(e)
 	case spec == nil || spec.Level > sc.r.Level(): // other nodes may not support it
 		return resp.ImportUnknown.With(string(e.Args[0]))
 	case err != nil:

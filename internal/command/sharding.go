@@ -184,7 +184,9 @@ func checkJoinable(r *store.Reader, next *slotmap.State) error {
 }
 
 // ShardStage returns the command that applies a step of a migration; see store.Tx.Stage. The reply
-// is an array of the target's cluster time (ms) and a flag that is 1 if its memory is nearly full.
+// is an array of the target's cluster time (ms), a flag that is 1 if its memory is nearly full, and
+// the length of the prefix of effects that was applied. The rest must be sent again, with the
+// records.
 func ShardStage(cluster string, step slotmap.Stage, records []byte, effects []string) []string {
 	stream, number := strconv.FormatUint(step.Stream, 10), strconv.FormatUint(step.Step, 10)
 	return append([]string{"SHARD", "STAGE", cluster, stream, number, string(records)}, effects...)
@@ -211,16 +213,24 @@ func parseStage(args [][]byte) (stageOp, error) {
 	return stageOp{slotmap.Stage{Stream: uint64(stream), Step: uint64(step)}, args[2], args[5], args[6:]}, cmp.Or(badStream, badStep)
 }
 
+// stageWork is the work after which a step ends early. A short effect such as LREM can be slow.
+const stageWork = 16 * store.WorkPerMilli
+
 func applyStage(tx *store.Tx, spec *Spec, op *stageOp) resp.Value {
 	if string(op.cluster) != tx.System().Incarnation {
 		return resp.Err(resp.ErrWrongCluster)
 	}
 	sc := newScriptContext(&Call{Spec: spec}, &tx.Reader, tx, NopObserver{})
+	applied, until := 0, tx.Work()+stageWork
 	err := tx.Stage(op.step, op.records, func() error {
 		return sc.eachEffect(op.effects, func(e *Effect) error {
-			if !isStageable(spec.table, &tx.SlotMap().In, e) {
+			switch {
+			case tx.Work() > until:
+				return nil
+			case !isStageable(spec.table, &tx.SlotMap().In, e):
 				return resp.ErrSyntax
 			}
+			applied += 2 + len(e.Args)
 			return sc.applyEffect(e)
 		})
 	})
@@ -228,7 +238,7 @@ func applyStage(tx *store.Tx, spec *Spec, op *stageOp) resp.Value {
 		tx.Undo()
 		return resp.Err(err)
 	}
-	return resp.Array(resp.Int(tx.Now()), resp.Flag(tx.Memory.NearlyFull()))
+	return resp.Array(resp.Int(tx.Now()), resp.Flag(tx.Memory.NearlyFull()), resp.Int(int64(applied)))
 }
 
 // isStageable reports whether an effect writes only to the slots of a migration.
@@ -241,12 +251,26 @@ func isStageable(t *Table, in *slotmap.Incoming, e *Effect) bool {
 	return err == nil && slot != NoSlot && in.Table.At(slot).Shard == in.Source
 }
 
-// SlotMapEffect is the name of the effect that carries a shard's encoded slot map to its standby.
-const SlotMapEffect = "HOLDFAST-SLOTMAP"
+// The names of the effects that a shard sends to its standby.
+const (
+	SlotMapEffect  = "HOLDFAST-SLOTMAP"  // carries the encoded slot map
+	SessionsEffect = "HOLDFAST-SESSIONS" // carries the records for store.Tx.StageSessions
+)
 
-func (sc *ScriptContext) followSlotMap(e *Effect) error {
-	m, err := slotmap.Parse(e.Args[len(e.Args)-1])
-	if p := sc.r.Primacy(); err == nil && p != nil && p.Peer.Kind == primacy.Holdfast {
+// IsShardState reports whether e is a SlotMapEffect or SessionsEffect.
+func (e *Effect) IsShardState() bool {
+	return len(e.Args) == 2 && (string(e.Args[0]) == SlotMapEffect || string(e.Args[0]) == SessionsEffect)
+}
+
+func (sc *ScriptContext) followShard(e *Effect) error {
+	if p := sc.r.Primacy(); p == nil || p.Peer.Kind != primacy.Holdfast {
+		return nil
+	}
+	if sc.tx.BeginNested(0); string(e.Args[0]) == SessionsEffect {
+		return sc.tx.StageSessions(e.Args[1])
+	}
+	m, err := slotmap.Parse(e.Args[1])
+	if err == nil {
 		sc.tx.SetSlotMap(m.Suspend())
 	}
 	return err

@@ -112,9 +112,16 @@ func (w *writer) change(c *store.Change) {
 	case store.ChangedLibraries:
 		w.libraries(c.Libraries[0], c.Libraries[1])
 	case store.ChangedSlotMap:
-		if w.fieldTTLs { // only a standby cluster
-			w.command(command.SlotMapEffect, []byte(c.Text))
-		}
+		w.toStandby(command.SlotMapEffect, c.Text)
+	case store.StagedSessions:
+		w.toStandby(command.SessionsEffect, c.Text)
+	}
+}
+
+// toStandby emits a command that Redis replicas must not receive.
+func (w *writer) toStandby(name, arg string) {
+	if w.fieldTTLs {
+		w.command(name, []byte(arg))
 	}
 }
 

@@ -149,7 +149,7 @@ func (r *Replicator) analyze(effects []command.Effect) (names map[dbKey]bool, me
 	names = map[dbKey]bool{}
 	for _, e := range effects {
 		switch spec, err := r.cfg.Table.Lookup(e.Args); {
-		case string(e.Args[0]) == command.SlotMapEffect:
+		case e.IsShardState():
 			return nil, nil, errTooExpensive
 		case err != nil:
 			return nil, nil, haltError{resp.ImportUnknown.With(string(e.Args[0]))}

@@ -119,7 +119,7 @@ func (l *link) choose(tried map[slotmap.Node]bool) *slotmap.Node {
 	if len(nodes) == 0 {
 		return nil
 	}
-	rand.Shuffle(len(nodes), reflect.Swapper(nodes))
+	rand.Shuffle(len(nodes), reflect.Swapper(nodes)) //nolint:gosec // only spreads the links
 	replica := slices.IndexFunc(nodes, func(n clusterapi.Node) bool { return !n.Down && n.ID != shard.Master })
 	up := slices.IndexFunc(nodes, func(n clusterapi.Node) bool { return !n.Down })
 	return &nodes[max(replica, up, 0)].Node

@@ -21,7 +21,9 @@ import (
 
 const (
 	gatherTimeout = 2 * time.Second
-	gatherDelay   = 20 * time.Millisecond // between rounds
+	// The delay between rounds grows, because every round of a revocation writes to every log.
+	minGatherDelay = 20 * time.Millisecond
+	maxGatherDelay = 300 * time.Millisecond
 )
 
 // part is one shard's answer to SHARD LIST or SHARD REVOKE.
@@ -51,7 +53,7 @@ func (m *Mesh) Gather(ctx context.Context, c *command.Call, u *acl.User) resp.Va
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	var ended int64
-	for problem := ""; ; {
+	for problem, delay := "", minGatherDelay; ; delay = min(2*delay, maxGatherDelay) {
 		parts := m.askAll(ctx, request)
 		ended += sum(parts, "ended")
 		switch missing := describeMissing(parts); {
@@ -62,7 +64,7 @@ func (m *Mesh) Gather(ctx context.Context, c *command.Call, u *acl.User) resp.Va
 		case ctx.Err() == nil || problem == "": // a round that was cut short blames healthy shards
 			problem = missing
 		}
-		if !clock.Sleep(ctx, gatherDelay) {
+		if !clock.Sleep(ctx, delay) {
 			return resp.Err(resp.Incomplete(c.Spec.IsWrite(), problem))
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -253,6 +254,18 @@ func TestSessionsMigrateWithTheirHistory(t *testing.T) {
 	m.now += 3_600_000
 	discarded("sess:revokedbefore", "eve")
 	discarded("sess:revokedduring", "eve")
+}
+
+// P7: cheap-looking writes cannot make one step block the target for long.
+func TestSlowStepsEndEarly(t *testing.T) {
+	m := newMigration(t)
+	m.a.do(append([]string{"RPUSH", "list"}, make([]string, 100_000)...)...)
+	m.copyKeys()
+	effects := strings.Fields(strings.Repeat("0 4 LREM list 1 missing ", 500))
+	reply := strings.Fields(m.b.do(command.ShardStage("b", m.sender.Next(slotmap.Behind).(slotmap.Stage), nil, effects)...))
+	if done, _ := strconv.Atoi(reply[len(reply)-1][1:]); done == 0 || done >= len(effects) || done%6 != 0 {
+		t.Errorf("got %q, want some but not all of %d arguments", reply, len(effects))
+	}
 }
 
 // P7: a step can write only to the migrating slots, and fails as a whole.

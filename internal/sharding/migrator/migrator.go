@@ -34,13 +34,14 @@ type Migrator struct {
 const (
 	retryDelay     = 20 * time.Millisecond
 	maxRetryDelay  = 500 * time.Millisecond
-	giveUpAfter    = 30 * time.Second // of failed attempts, unless the slots have been released
+	giveUpAfter    = 30 * time.Second // of repeated failures, unless the slots have been released
 	requestTimeout = 10 * time.Second
 	maxSkew        = 100 // between the shards' cluster times, in ms
 
 	// The target has caught up once the backlog can be sent in shortRound. If clients write faster
-	// than that, the release stops them after maxRounds.
+	// than that, the release stops them after maxRounds, unless they would wait for longRound.
 	shortRound = 25 * time.Millisecond
+	longRound  = time.Second
 	maxRounds  = 10
 )
 
@@ -86,7 +87,7 @@ func (m *Migrator) migrate(ctx context.Context, id uint64) {
 			m.Log.Warn("slot migration interrupted", "err", reason)
 		}
 		firstFailure = cmp.Or(firstFailure, clock.Mono())
-		if !m.Store.SlotMap().Out.Released && (mesh.IsPermanent(err) || clock.Mono()-firstFailure > giveUpAfter) {
+		if !m.Store.SlotMap().Out.Released && (mesh.IsPermanent(err) || delay == maxRetryDelay && clock.Mono()-firstFailure > giveUpAfter) {
 			_ = m.Mesh.Commit(ctx, slotmap.Abort{ID: id, Reason: last}) // otherwise, the next failure retries
 		}
 		clock.Sleep(ctx, delay)
@@ -118,7 +119,7 @@ func (m *Migrator) attempt(ctx context.Context, id uint64) error {
 	}
 	defer conn.Close()
 	x := &stream{Migrator: m, ctx: ctx, conn: conn, target: target, sender: slotmap.NewSender(s)}
-	adopted, err := x.run(s.Out.Slots)
+	adopted, err := x.run(s.Out.Slots) //nolint:contextcheck // the stream holds ctx
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
@@ -161,8 +162,12 @@ func (x *stream) run(slots slotmap.Set) (*slotmap.State, error) {
 			return x.change(e)
 		default:
 			started := clock.Mono()
-			if err = out.changes(writes); clock.Mono()-started < shortRound || round >= maxRounds {
+			err = out.changes(writes)
+			switch took := clock.Mono() - started; {
+			case took < shortRound, round >= maxRounds && took < longRound, x.Store.SlotMap().Out.Released:
 				backlog = slotmap.CaughtUp
+			case round >= maxRounds:
+				err = cmp.Or(err, errBacklog)
 			}
 		}
 	}
@@ -188,7 +193,7 @@ func (x *stream) change(e slotmap.Event) (*slotmap.State, error) {
 	return s, err
 }
 
-// stage commits one step on the target.
+// stage commits effects and session records on the target, usually in one step.
 func (x *stream) stage(records []byte, effects []string) error {
 	step := x.sender.Next(slotmap.Behind).(slotmap.Stage)
 	request := command.ShardStage(x.target.Cluster, step, records, effects)
@@ -199,7 +204,7 @@ func (x *stream) stage(records []byte, effects []string) error {
 		reply, err = x.do(request)
 	}
 	fields := reply.Elems()
-	if err != nil || len(fields) != 2 {
+	if err != nil || len(fields) != 3 {
 		return cmp.Or[error](err, slotmap.ErrMalformed)
 	}
 	applied, full := fields[0].Int64(), fields[1].Int64() != 0
@@ -210,6 +215,9 @@ func (x *stream) stage(records []byte, effects []string) error {
 		return errTargetFull
 	case applied < sent-maxSkew || x.lag < -maxSkew:
 		return errSkew
+	}
+	if done := fields[2].Int64(); done > 0 && done < int64(len(effects)) {
+		return x.stage(records, effects[done:])
 	}
 	return nil
 }
