@@ -60,6 +60,7 @@ func (c *Config) validateEphemeral() error {
 		{"join", len(c.Join) > 0, alone},
 		{"replicaof", c.ReplicaOf != "", alone},
 		{sentinelConfig, c.SentinelConfig != "", alone},
+		{"sharded", c.Sharded, "cannot be a shard"},
 		{"backup-to", c.Backup.To != "", noFiles},
 		{"log-keep", c.LogRetention != 0, noFiles},
 		{"encryption-key-file", c.EncryptionKeyFile != "", noFiles},
