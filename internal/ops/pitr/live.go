@@ -174,6 +174,9 @@ func (l *liveRestore) writeAll(ctx context.Context) error {
 
 var errTooLarge = errors.New("the value is too large for one command; use holdfast export --match, delete the existing key, and load the export with redis-cli --pipe")
 
+var errMoved = errors.New("another node serves the key; after a failover, rerun the command; " +
+	"if the key's slot has moved to another shard, move it back first")
+
 // unwritable reports whether the cluster cannot accept the command, and if so counts a failure.
 func (l *liveRestore) unwritable(c raftfsm.KeyCommand) bool {
 	switch {
@@ -205,6 +208,8 @@ func (l *liveRestore) write(ctx context.Context, batch []raftfsm.KeyCommand) err
 			existing = append(existing, batch[i])
 		case resp.IsTooLarge(resp.Error(reply.Bytes())):
 			l.fail(errTooLarge)
+		case bytes.HasPrefix(reply.Bytes(), []byte("MOVED")):
+			l.fail(errMoved)
 		case bytes.HasPrefix(reply.Bytes(), []byte("INDOUBT")):
 			sendErr = resp.Error(reply.Bytes())
 		default:

@@ -102,7 +102,7 @@ func describeChange(c *raftfsm.Change) string {
 	switch {
 	case c.User != "":
 		return c.Command + " by " + c.User
-	case c.Command == raftfsm.Eviction, c.Command == raftfsm.PolicyChange:
+	case c.Command == raftfsm.Eviction, c.Command == raftfsm.PolicyChange, c.Command == raftfsm.Migration:
 		return c.Command
 	}
 	return c.Command + " (replicated from the import source or the primary cluster)"
