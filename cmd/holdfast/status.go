@@ -34,7 +34,8 @@ You can query any node, even one that has lost contact with the others.
 Exit codes:
   0  the cluster is healthy
   1  the cluster needs attention
-  2  there is no master, the master rejects writes, or the server does not respond`,
+  2  there is no master, the master rejects writes, a sharded deployment does not serve
+     all slots, or the server does not respond`,
 		Example: `  holdfast status
   holdfast status --server 10.0.0.1:6379
   holdfast status --watch

@@ -290,3 +290,40 @@ groups:
         annotations:
           summary: "Session policy {{ $labels.policy }} is dropping tombstones early to save memory."
           runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-tombstones-dropped
+
+      # Shards
+      - alert: HoldfastSlotsNotServed
+        expr: min by (job) (holdfast_shard_unserved_slots) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Some hash slots are not served. Run holdfast shard status.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shard-unavailable
+      - alert: HoldfastShardUnavailable
+        expr: max by (job) (holdfast_shard_problem{problem="shard-unavailable"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A node cannot reach a shard, or that shard has no master.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shard-unavailable
+      - alert: HoldfastShardNeedsRepair
+        expr: max by (job) (holdfast_shard_problem{problem="shard-needs-repair"}) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A shard needs a repair, or is not part of the deployment. Run holdfast status.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shard-needs-repair
+      - alert: HoldfastSlotMigrationStalled
+        expr: max by (job) (holdfast_shard_problem{problem="slot-migration-stalled"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A slot migration is stalled. Run holdfast shard status.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#slot-migration-stalled
+      - alert: HoldfastShardsDiffer
+        expr: max by (job) (holdfast_shard_problem{problem="shards-differ"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Users, session policies or functions differ between shards.
+          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shards-differ

@@ -737,3 +737,54 @@ tests:
               summary: "Session policy web is dropping tombstones early to save memory."
               runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-tombstones-dropped
       - {eval_time: 20m, alertname: HoldfastSessionTombstonesDropped, exp_alerts: []}
+
+  - name: The shards have every problem for 15 minutes, after which only one node is cut off.
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_shard_unserved_slots{job="holdfast", instance="a"}', values: '5461x15 0x5'}
+      - {series: 'holdfast_shard_unserved_slots{job="holdfast", instance="b"}', values: '5461x20'}
+      - {series: 'holdfast_shard_problem{job="holdfast", instance="a", problem="shard-unavailable"}', values: '1x15 0x5'}
+      - {series: 'holdfast_shard_problem{job="holdfast", instance="a", problem="shard-needs-repair"}', values: '1x15 0x5'}
+      - {series: 'holdfast_shard_problem{job="holdfast", instance="a", problem="slot-migration-stalled"}', values: '1x15 0x5'}
+      - {series: 'holdfast_shard_problem{job="holdfast", instance="a", problem="shards-differ"}', values: '1x15 0x5'}
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: HoldfastSlotsNotServed
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast}
+            exp_annotations:
+              summary: "Some hash slots are not served. Run holdfast shard status."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shard-unavailable
+      - {eval_time: 18m, alertname: HoldfastSlotsNotServed, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HoldfastShardUnavailable
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: "A node cannot reach a shard, or that shard has no master."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shard-unavailable
+      - {eval_time: 18m, alertname: HoldfastShardUnavailable, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HoldfastShardNeedsRepair
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: "A shard needs a repair, or is not part of the deployment. Run holdfast status."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shard-needs-repair
+      - {eval_time: 18m, alertname: HoldfastShardNeedsRepair, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HoldfastSlotMigrationStalled
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: "A slot migration is stalled. Run holdfast shard status."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#slot-migration-stalled
+      - {eval_time: 18m, alertname: HoldfastSlotMigrationStalled, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HoldfastShardsDiffer
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: "Users, session policies or functions differ between shards."
+              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shards-differ
+      - {eval_time: 18m, alertname: HoldfastShardsDiffer, exp_alerts: []}

@@ -147,7 +147,7 @@ func TestPrometheusScrapesCluster(t *testing.T) {
 	}
 	for _, r := range metrics.Groups[0].Rules {
 		for _, name := range regexp.MustCompile(`\b(redis|holdfast)_\w+`).FindAllString(strings.ReplaceAll(r.Query, "holdfast_version", ""), -1) {
-			if name != "holdfast_certificate_expiry_seconds" { // only with TLS
+			if name != "holdfast_certificate_expiry_seconds" && !strings.HasPrefix(name, "holdfast_shard_") { // only with TLS or shards
 				testkit.Eventually(t, timeout, r.Name+"'s metrics exist", func() error { return m.query(t, name) })
 			}
 		}

@@ -201,6 +201,6 @@ func (s *servers) newMonitor(handovers *failover.Handovers) *monitor.Monitor {
 		SettingsCheck: s.settingsCheck, WallClocks: s.wallClocks, Replication: s.replication,
 		Importer: s.importer, Upstream: s.upstream, Backups: s.backups, Memory: s.memory, Requests: s.requests,
 		Certs: &s.certs, Saves: s.snapshots.Status, FailedHandshakes: s.sockets.failedHandshakes,
-		Data: s.data, Sentinel: s.sentinel, Handovers: handovers, Unresolved: s.peerNames.Failing,
+		Data: s.data, Sentinel: s.sentinel, Handovers: handovers, Unresolved: s.peerNames.Failing, Mesh: s.mesh,
 	})
 }

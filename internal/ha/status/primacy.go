@@ -263,7 +263,7 @@ func (p *Primacy) NextStep() string {
 
 // healthyAdvice describes a healthy cluster. If it is read-only, the text says so first.
 func (c *Cluster) healthyAdvice() string {
-	text, p := "Healthy: "+c.toleranceText(), c.Primacy
+	text, p := "Healthy: "+c.Sharding.describe(c.toleranceText()), c.Primacy
 	switch {
 	case p.in(primacy.Following):
 		text = fmt.Sprintf("This cluster is read-only: it replicates from %s and is %s behind. Run %s to take over. %s",

@@ -32,6 +32,8 @@ type Cluster struct {
 	Ephemeral bool `json:"ephemeral,omitempty"`
 	// Policies lists the session policies, sorted by name.
 	Policies []Policy `json:"session-policies,omitempty"`
+	// Sharding is nil unless the cluster is sharded. It is also nil on a standby.
+	Sharding *Sharding `json:"sharding,omitempty"`
 }
 
 // Node is the status of one node. For an unresponsive node it holds the last known values.

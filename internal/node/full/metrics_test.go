@@ -83,6 +83,7 @@ func mustFind(tb testing.TB, page map[string]*dto.MetricFamily, name string, lab
 var onlyOn = map[string]string{
 	"holdfast_certificate_expiry_seconds": "TLS", "holdfast_backup_age_seconds": "backup-to", "holdfast_backup_gap_seconds": "backup-to",
 	"holdfast_backup_restorable_timestamp_seconds": "backup-to", "holdfast_backup_alarm": "backup-to",
+	"holdfast_shard_count": "sharded", "holdfast_shard_slots": "sharded", "holdfast_shard_unserved_slots": "sharded", "holdfast_shard_problem": "sharded",
 	"redis_slave_info": "slave", "redis_master_link_up": "slave", "redis_master_last_io_seconds_ago": "slave",
 	"redis_connected_slave_offset_bytes": "master", "redis_connected_slave_lag_seconds": "master",
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/frontend/topology"
+	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/sentinelapi"
 	"github.com/holdfast/holdfast/store/session"
 )
@@ -250,6 +251,18 @@ var families = []family{
 		}
 	}},
 
+	shardGauge("holdfast_shard_count", "Number of shards in the deployment.", func(s *status.Sharding) int { return s.Shards }),
+	shardGauge("holdfast_shard_slots", "Number of hash slots that this shard serves.", func(s *status.Sharding) int { return s.Slots }),
+	shardGauge("holdfast_shard_unserved_slots", "Number of hash slots that no reachable shard serves.", func(s *status.Sharding) int { return s.Unserved }),
+	{"holdfast_shard_problem", "1 while any shard has the problem: shard-needs-repair, shard-unavailable, slot-migration-stalled or shards-differ.", []string{"problem"}, func(s *sample, send func(float64, ...string)) {
+		if s.sharding == nil {
+			return
+		}
+		for _, problem := range []string{status.ShardNeedsRepair, status.ShardUnavailable, status.MigrationStalled, status.ShardsDiffer} {
+			send(boolValue(s.sharding.Advice(problem) != ""), problem)
+		}
+	}},
+
 	perPolicy("holdfast_session_keys", "Number of keys that match the session policy, with or without an owner.", func(p *session.Stats) float64 { return float64(p.Keys) }),
 	perPolicy("holdfast_session_active", "Number of sessions: matching keys that have an owner, or all matching keys if the policy has no OWNER.", func(p *session.Stats) float64 { return float64(p.Sessions) }),
 	perPolicy("holdfast_session_owners", "Number of owners that have at least one session.", func(p *session.Stats) float64 { return float64(p.Owners) }),
@@ -266,6 +279,15 @@ var families = []family{
 			}
 		}
 	}},
+}
+
+// shardGauge returns a family that has a value only if the cluster is sharded.
+func shardGauge(name, help string, value func(s *status.Sharding) int) family {
+	return family{name, help, nil, func(s *sample, send func(float64, ...string)) {
+		if s.sharding != nil {
+			send(float64(value(s.sharding)))
+		}
+	}}
 }
 
 // perPolicy returns a family that has one value for each session policy.

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -38,6 +39,7 @@ type sample struct {
 	steering raftfsm.Steering
 	digests  digestcheck.Stats
 	relay    forward.RelayStats
+	sharding *status.Sharding
 }
 
 func newSample(m *monitor.Monitor) *sample {
@@ -58,6 +60,7 @@ func newSample(m *monitor.Monitor) *sample {
 		steering: cfg.FSM.Steering(),
 		digests:  cfg.Digests.Stats(),
 		relay:    cfg.Relay.Stats(),
+		sharding: m.Sharding(),
 	}
 }
 

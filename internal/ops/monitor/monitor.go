@@ -26,6 +26,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/security/certs"
+	"github.com/holdfast/holdfast/internal/sharding/mesh"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
@@ -56,6 +57,7 @@ type Config struct {
 	WallClocks    *registry.WallClocks
 	Replication   registry.Replication
 
+	Mesh     *mesh.Mesh
 	Importer *importer.Importer
 	Upstream *psyncserver.Server
 	Backups  Backups // nil if the node cannot save backups
