@@ -38,6 +38,7 @@ Stop Redis first, or the files may lack its latest writes. The files are not
 modified. The import first reports their contents and anything it cannot load.
 Keys keep their expire times, and expired keys are skipped. For an append-only
 file, keys changed since the last rewrite are held in this process's memory.
+In a sharded deployment, each key goes to its shard, and functions go to all shards.
 
 If the import is interrupted, rerun it with --replace. The exit code is 0 on
 success, 1 on failure and 2 for invalid arguments.`,
@@ -65,8 +66,12 @@ func (o importOptions) run(ctx context.Context, p program) error {
 	if err := w.connect(ctx); err != nil {
 		return err
 	}
-	defer w.close()
-	t, err := w.target(ctx)
+	shards, err := newRouter(ctx, w)
+	if err != nil {
+		return err
+	}
+	defer shards.close()
+	t, err := shards.target(ctx)
 	if err != nil {
 		return err
 	}
@@ -87,7 +92,7 @@ func (o importOptions) run(ctx context.Context, p program) error {
 		return errors.New("nothing was written because the cluster is not empty; add --replace to overwrite existing keys")
 	}
 	start := clock.System{}.Boot()
-	written, err := o.copy(ctx, p, data, w, t)
+	written, err := o.copy(ctx, p, data, shards, t)
 	took := (clock.System{}.Boot() - start).Seconds()
 	if err != nil {
 		return fmt.Errorf("import failed after %d keys: %w; retry with --replace to overwrite the partial import", written, err)
@@ -105,12 +110,12 @@ const (
 const progressInterval = 10 * time.Second
 
 // copy writes all importable records and returns the number of keys written.
-func (o importOptions) copy(ctx context.Context, p program, data *redisfiles.Data, w *writer, t target) (written int, err error) {
+func (o importOptions) copy(ctx context.Context, p program, data *redisfiles.Data, shards *router, t target) (written int, err error) {
 	var batch []rdb.Record
 	size := 0
 	lastProgress := clock.System{}.Boot()
 	flush := func() error {
-		if err := w.write(ctx, batch, t.maxBytes); err != nil {
+		if err := shards.write(ctx, batch, t.maxBytes); err != nil {
 			return err
 		}
 		for i := range batch {
@@ -147,6 +152,7 @@ type target struct {
 	maxBytes  int64 // maximum size of a string or collection element
 	now       int64 // cluster time, in Unix ms
 	hasKeys   bool
+	sharded   bool
 }
 
 func (t *target) expired(r *rdb.Record) bool { return r.ExpireTime != 0 && r.ExpireTime <= t.now }
@@ -155,6 +161,9 @@ func (t *target) expired(r *rdb.Record) bool { return r.ExpireTime != 0 && r.Exp
 func (t *target) rejectReason(r *rdb.Record) string {
 	if r.Unsupported != "" {
 		return r.Unsupported
+	}
+	if t.sharded && r.DB != 0 {
+		return fmt.Sprintf("key in database %d (shards have only database 0)", r.DB)
 	}
 	if r.DB >= t.databases {
 		return fmt.Sprintf("key in database %d (the cluster has %d databases)", r.DB, t.databases)

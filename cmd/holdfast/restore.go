@@ -22,6 +22,10 @@ func (p program) restoreKeys(ctx context.Context, s *server, cfg *config.Config,
 	if err := client.master.connect(ctx); err != nil {
 		return "", err
 	}
+	m, _ := client.master.conn.slotMap(ctx) // optional, so the user need not have SHARD INFO
+	if err := checkServing(m); err != nil {
+		return "", err
+	}
 	t, err := client.master.target(ctx)
 	if err != nil {
 		return "", err

@@ -37,12 +37,7 @@ no values and no complete key names. The exit code is 1 if it finds no owner pat
 		if o.Owner == "" {
 			return usagef("--owner is required")
 		}
-		conn, err := s.dialMaster(ctx, p.environ)
-		if err != nil {
-			return err
-		}
-		defer conn.Close()
-		report, err := discover.Run(ctx, conn, o)
+		report, err := p.discoverSessions(ctx, &s, o)
 		if err != nil {
 			return err
 		}
@@ -52,4 +47,28 @@ no values and no complete key names. The exit code is 1 if it finds no owner pat
 		}
 		return nil
 	})
+}
+
+func (p program) discoverSessions(ctx context.Context, s *server, o discover.Options) (*discover.Report, error) {
+	conn, err := s.dialMaster(ctx, p.environ)
+	if err != nil {
+		return nil, err
+	}
+	shards, err := newRouter(ctx, &writer{server: *s, environ: p.environ, known: []string{s.addr}, conn: conn})
+	if err != nil {
+		return nil, err
+	}
+	defer shards.close()
+	var keys discover.Keyspace
+	for _, w := range shards.writers {
+		keys.Masters = append(keys.Masters, w.conn)
+	}
+	if shards.sharded() {
+		keys.ShardOf = shards.shardOf
+	}
+	report, err := discover.Run(ctx, keys, o)
+	if isMoved(err) {
+		err = fmt.Errorf("a slot migration or failover interrupted the search; run the command again: %w", err)
+	}
+	return report, err
 }

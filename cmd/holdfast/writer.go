@@ -85,20 +85,23 @@ func (w *writer) try(ctx context.Context, addr string) error {
 // write sends the records to the master. After a retryable error it starts over, which is safe
 // because each record's first command replaces the key. See rdb.Record.Commands for maxBytes.
 func (w *writer) write(ctx context.Context, records []rdb.Record, maxBytes int64) error {
-	end := clock.System{}.Boot() + retryTimeout
-	for {
-		err := w.attempt(ctx, records, maxBytes)
-		if err == nil {
-			return nil
+	return w.retry(ctx, func() error { return w.attempt(ctx, records, maxBytes) })
+}
+
+// retry connects to the master if necessary, and calls fn until it succeeds or fails permanently.
+func (w *writer) retry(ctx context.Context, fn func() error) error {
+	for end := clock.Mono() + retryTimeout; ; clock.Sleep(ctx, retryInterval) {
+		var err error
+		if w.conn == nil {
+			err = w.connect(ctx)
 		}
-		for {
-			if ctx.Err() != nil || !isRetryable(err) || (clock.System{}).Boot() > end {
-				return cmp.Or(ctx.Err(), err)
+		if err == nil {
+			if err = fn(); err == nil {
+				return nil
 			}
-			clock.Sleep(ctx, retryInterval)
-			if err = w.connect(ctx); err == nil {
-				break
-			}
+		}
+		if w.close(); ctx.Err() != nil || !isRetryable(err) || clock.Mono() > end {
+			return cmp.Or(ctx.Err(), err)
 		}
 	}
 }
@@ -137,7 +140,8 @@ func appendCommand(dst []byte, args [][]byte) []byte {
 func (w *writer) flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { _ = w.conn.Close() })()
+	conn := w.conn // the callback may run after w.close
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	if _, err := w.conn.Write(w.pending); err != nil {
 		return err
 	}

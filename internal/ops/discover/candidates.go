@@ -145,7 +145,7 @@ func (c *candidate) scope() []string {
 
 // dryRun sets the counts, and adds IDLENGTH if that is safe and useful. A wrong length would hide
 // sessions without a trace, whereas omitting it only leaves other keys unreadable.
-func (c *candidate) dryRun(ctx context.Context, s server) (err error) {
+func (c *candidate) dryRun(ctx context.Context, k Keyspace) (err error) {
 	length := 0
 	if lengths := slices.Collect(maps.Keys(c.sample.idLengths)); len(lengths) == 1 {
 		length = lengths[0]
@@ -153,13 +153,13 @@ func (c *candidate) dryRun(ctx context.Context, s server) (err error) {
 	if length > 0 && length == c.library.idLength {
 		c.idLength = length
 	}
-	c.counts, err = s.dryRun(ctx, c.db, c.scope())
+	c.counts, err = k.dryRun(ctx, c.db, c.scope())
 	if err != nil || c.idLength > 0 || length == 0 || c.sample.owned < minSameLength || c.counts.unreadable == 0 {
 		return err
 	}
 	narrow := *c
 	narrow.idLength = length
-	narrow.counts, err = s.dryRun(ctx, c.db, narrow.scope())
+	narrow.counts, err = k.dryRun(ctx, c.db, narrow.scope())
 	if narrow.counts.owned >= c.counts.owned && narrow.counts.unreadable < c.counts.unreadable {
 		*c = narrow
 	}

@@ -42,10 +42,11 @@ type Options struct {
 	Progress func(keys int)
 }
 
-// Run searches for the owner. It changes the connection's selected database.
-func Run(ctx context.Context, conn Conn, o Options) (*Report, error) {
-	d := &discovery{Options: o, server: server{conn}, leads: map[leadID]*lead{}, perScore: map[int]int{}, opaque: map[keyShape]int{}}
-	databases, err := d.server.prepare(ctx)
+// Run searches for the owner. It changes the connections' selected database.
+func Run(ctx context.Context, keyspace Keyspace, o Options) (*Report, error) {
+	d := &discovery{Options: o, keyspace: keyspace, leads: map[leadID]*lead{}, perScore: map[int]int{}, opaque: map[keyShape]int{}}
+	d.report.sharded = keyspace.ShardOf != nil
+	databases, err := d.keyspace.prepare(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +61,7 @@ func Run(ctx context.Context, conn Conn, o Options) (*Report, error) {
 	candidates := d.candidates()
 	d.report.omitted = max(0, len(candidates)-maxCandidates)
 	for _, c := range candidates[:len(candidates)-d.report.omitted] {
-		if err := c.dryRun(ctx, d.server); err != nil {
+		if err := c.dryRun(ctx, d.keyspace); err != nil {
 			return nil, err
 		}
 		d.report.candidates = append(d.report.candidates, c)
@@ -71,7 +72,7 @@ func Run(ctx context.Context, conn Conn, o Options) (*Report, error) {
 // discovery is the state of one call of Run.
 type discovery struct {
 	Options
-	server     server
+	keyspace   Keyspace
 	report     Report
 	leads      map[leadID]*lead
 	perScore   map[int]int      // number of leads
@@ -92,8 +93,8 @@ type keyShape struct {
 }
 
 func (d *discovery) searchDatabase(ctx context.Context, db int) error {
-	err := d.server.scan(ctx, db, d.Prefix, func(keys []string) (bool, error) {
-		skipped, err := d.server.fetch(ctx, keys, func(e entry) { d.search(db, e) })
+	err := d.keyspace.scan(ctx, db, d.Prefix, func(keys []string) (bool, error) {
+		skipped, err := d.keyspace.fetch(ctx, keys, func(e entry) { d.search(db, e) })
 		d.report.incomplete += skipped
 		return true, err
 	})
@@ -196,7 +197,7 @@ func (d *discovery) sample(ctx context.Context, db int) error {
 		return nil
 	}
 	keys := map[string][]string{}
-	err := d.server.scan(ctx, db, d.Prefix, func(page []string) (more bool, _ error) {
+	err := d.keyspace.scan(ctx, db, d.Prefix, func(page []string) (more bool, _ error) {
 		for prefix := range groups {
 			for _, key := range page {
 				if len(keys[prefix]) < sampleSize && strings.HasPrefix(key, prefix) {
@@ -222,7 +223,7 @@ func (d *discovery) evaluate(ctx context.Context, leads []*lead, keys []string) 
 		}
 	}
 	slices.Sort(keys)
-	_, err := d.server.fetch(ctx, slices.Compact(keys), func(e entry) {
+	_, err := d.keyspace.fetch(ctx, slices.Compact(keys), func(e entry) {
 		for _, l := range leads {
 			l.observe(e)
 		}

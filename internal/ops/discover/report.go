@@ -22,6 +22,7 @@ type Report struct {
 	hidden     int  // paths that are not printable
 	omitted    int  // candidates beyond maxCandidates
 	overflow   bool // there were too many leads to keep
+	sharded    bool
 }
 
 // Found reports whether the report proposes a policy with an owner path.
@@ -51,7 +52,11 @@ func (r *Report) Text() string {
 		b.WriteString(severalPaths)
 	}
 	if len(r.candidates) > 0 {
-		b.WriteString(beforeApplying)
+		how := "paste its two commands into redis-cli on the master"
+		if r.sharded {
+			how = `pass its SESSION command to "holdfast shard apply"`
+		}
+		fmt.Fprintf(b, beforeApplying, how)
 	}
 	return b.String()
 }
@@ -76,7 +81,7 @@ owner. Choose the path that the application's login sets.
 `
 	beforeApplying = `
 The application must change the session ID at login; otherwise, use TOMBSTONE 0.
-Nothing was changed. To set a policy, paste its two commands into redis-cli on the master.
+Nothing was changed. To set a policy, %s.
 If "` + policyName + `" is already the name of a policy, choose another.
 `
 )
