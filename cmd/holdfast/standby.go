@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -123,8 +124,22 @@ users or clock skew. If the primary is unreachable, the last recorded result app
 		if replyErr, ok := errors.AsType[resp.Error](err); ok && strings.HasPrefix(string(replyErr), noSource) {
 			reply, err = p.forcePromote(ctx, &o, replyErr)
 		}
-		return p.printReply(reply, err)
+		if err = p.printReply(reply, err); err == nil && p.needsShardRepair(ctx, &o.server) {
+			fmt.Fprint(p.stdout, pitr.ShardNotice)
+		}
+		return err
 	})
+}
+
+// needsShardRepair reports whether s is known to belong to a suspended shard.
+func (p program) needsShardRepair(ctx context.Context, s *server) bool {
+	conn, err := s.dial(ctx, p.environ)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	m, err := conn.slotMap(ctx)
+	return err == nil && m.Joined() && m.Suspended
 }
 
 // noSource is the prefix of the error returned when a promotion could lose writes.

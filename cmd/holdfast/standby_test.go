@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // A promotion that may lose writes requires confirmation. The subsequent forced promotion request
@@ -63,4 +64,22 @@ func TestPromoteConfirmsDataLoss(t *testing.T) {
 	if n := strings.Count(strings.Join(requests(), "\n"), "SINCE"); n != 3 {
 		t.Errorf("got %d forced promotions, want 3", n)
 	}
+}
+
+func TestPromotingAShardAdvisesARepair(t *testing.T) {
+	state, err := slotmap.Step(nil, slotmap.Init{}, slotmap.Env{Cluster: "0123456789abcdef"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := listen(t)
+	serveFake(t, l, func(command string) resp.Value {
+		switch command {
+		case "INFO cluster":
+			return resp.BulkString("cluster_enabled:1")
+		case "SHARD INFO":
+			return resp.BulkString(`{"State":` + state.Suspend().Encode() + "}")
+		}
+		return masterReply(command, "")
+	})
+	runOn(t, l.Addr().String(), "standby promote", exitOK, "holdfast shard repair")
 }

@@ -34,7 +34,10 @@ func Recover(cfg *config.Config, log *slog.Logger, accept string) (report string
 	if err != nil {
 		return "", err
 	}
-	return pitr.Recover(c, accept)
+	if report, err = pitr.Recover(c, accept); err == nil && cfg.Sharded {
+		report += "\n" + pitr.ShardNotice
+	}
+	return report, err
 }
 
 // Export writes Redis commands that recreate the keys as of the target time. See
@@ -70,7 +73,10 @@ func Restore(
 	if err != nil {
 		return "", err
 	}
-	return o.Restore(ctx, c, t, withSystem)
+	if report, err = o.Restore(ctx, c, t, withSystem); err == nil && cfg.Sharded {
+		report += "\n" + pitr.ShardNotice
+	}
+	return report, err
 }
 
 // SaveBackup backs up the files of a stopped node. See [pitr.Offline.SaveBackup].

@@ -119,6 +119,11 @@ RAFT ADD ID HOST:PORT, using its raft-port.
 	return report, nil
 }
 
+// ShardNotice is the last step for an operator who has replaced a shard with a copy.
+const ShardNotice = `This shard serves no slots until you run "holdfast shard repair". First make sure that any cluster
+that it replaces is stopped or fenced.
+`
+
 const fencedNotice = `
 The restored cluster is fenced and rejects reads and writes, because the original took part in an
 import or a standby pair, and another server may have newer data. Once the node is running:
