@@ -18,14 +18,20 @@ import (
 
 // guideBlocks returns the shell blocks in the section of docs/guides/secure.md whose heading starts
 // with the given text.
-func guideBlocks(t testing.TB, heading string) (blocks []string) {
+func guideBlocks(t testing.TB, heading string) []string {
 	t.Helper()
-	section := harness.Between(t, harness.ReadRepoFile(t, "docs/guides/secure.md")+"\n#", "# "+heading, "\n#")
-	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)\n *```").FindAllStringSubmatch(section, -1) {
+	return codeBlocks(t, "secure.md", heading, "sh")
+}
+
+// codeBlocks is like guideBlocks for any guide and language.
+func codeBlocks(t testing.TB, guide, heading, language string) (blocks []string) {
+	t.Helper()
+	section := harness.Between(t, harness.ReadRepoFile(t, "docs/guides/"+guide)+"\n#", "# "+heading, "\n#")
+	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)\n *```").FindAllStringSubmatch(section, -1) {
 		blocks = append(blocks, m[1])
 	}
 	if len(blocks) == 0 {
-		t.Fatalf("section %q has no shell block", heading)
+		t.Fatalf("section %q has no %s block", heading, language)
 	}
 	return blocks
 }
@@ -148,7 +154,7 @@ func (w *workstation) waitForStatus(t testing.TB, command string) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, command, func() error {
 		out, err := w.try(t, command)
-		roles := regexp.MustCompile(`(?m)^n\d +(master|replica) `).FindAllString(out, -1)
+		roles := regexp.MustCompile(`(?m)^n\d+ +(master|replica) `).FindAllString(out, -1)
 		return testkit.Check(len(roles) == 3 && strings.Contains(strings.Join(roles, ""), "master"), "printed %s (%v)", out, err)
 	})
 }

@@ -35,6 +35,7 @@ function createApp(redis) {
     req.session.regenerate((err) => {
       if (err) return next(err);
       req.session.user = String(req.query.user);
+      req.session.passport = { user: req.session.user }; // where Passport stores the user
       req.session.visits = 0;
       req.session.save((failed) => (failed ? next(failed) : res.json({ user: req.session.user })));
     });

@@ -12,8 +12,16 @@
 //   wrongUser  responses that belonged to a different user
 //   lostVisits acknowledged session changes missing from later responses
 //   outages    durations in ms of gaps over 100 ms without a successful request
+//   revived    sessions that were usable again after an acknowledged logout
+//
+// With --logout N, each user logs out and in again after every N requests. --client names a script
+// that defines the variable "client", to use instead of a Sentinel client.
 
+const fs = require('node:fs');
 const http = require('node:http');
+const { dirname } = require('node:path');
+const vm = require('node:vm');
+const Redis = require('ioredis');
 const { createApp, createClient } = require('./app');
 const { parse, report, sentinels } = require('./options');
 
@@ -61,7 +69,7 @@ const pause = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
 
 class User {
   constructor(name, base, agent, stats) {
-    Object.assign(this, { name, base, agent, stats, cookie: '', visits: 0, turn: 0 });
+    Object.assign(this, { name, base, agent, stats, cookie: '', visits: 0, turn: 0, ended: [] });
   }
 
   request(method, path) {
@@ -90,6 +98,26 @@ class User {
       if (tries === 20) throw new Error(`login of ${this.name}: HTTP ${status}`);
       await pause(250);
     }
+  }
+
+  async logOutAndIn() {
+    const { cookie } = this;
+    const { status, page } = await this.request('POST', '/logout');
+    if (status === 200) this.ended.push(cookie);
+    else if (status === 401) this.stats.loggedOut += 1;
+    else this.stats.bad(page.error);
+    Object.assign(this, { cookie: '', visits: 0 });
+    await this.logIn();
+  }
+
+  // Tries the cookies of the sessions that have ended, and returns how many are not rejected.
+  async countRevived() {
+    let revived = 0;
+    for (const cookie of this.ended) {
+      this.cookie = cookie;
+      if ((await this.request('GET', '/')).status !== 401) revived += 1;
+    }
+    return revived;
   }
 
   // Every third request modifies the session.
@@ -129,16 +157,26 @@ async function stillLoggedIn(user) {
   return false;
 }
 
-async function keepVisiting(user, every, running) {
+async function keepVisiting(user, { every, logout }, running) {
   while (running()) {
     await user.visit().catch((err) => user.stats.bad(err.message));
+    if (logout > 0 && user.turn % logout === 0) await user.logOutAndIn();
     await pause(every * (0.5 + Math.random()));
   }
 }
 
+// Runs a script in its own directory, and returns its client.
+function loadClient(file) {
+  const script = fs.readFileSync(file, 'utf8');
+  process.chdir(dirname(file));
+  return vm.compileFunction(`${script}\nreturn client;`, ['Redis', 'fs'])(Redis, fs);
+}
+
+const sum = (numbers) => numbers.reduce((a, b) => a + b, 0);
+
 async function main() {
-  const options = parse(process.argv.slice(2), { users: 200, every: 300, seconds: 0, sentinels, name: 'mymaster' });
-  const redis = createClient(options);
+  const options = parse(process.argv.slice(2), { users: 200, every: 300, seconds: 0, logout: 0, client: '', sentinels, name: 'mymaster' });
+  const redis = options.client ? loadClient(options.client) : createClient(options);
   const server = createApp(redis).listen(0, '127.0.0.1');
   await new Promise((resolve) => { server.once('listening', resolve); });
   const base = `http://127.0.0.1:${server.address().port}`;
@@ -152,11 +190,11 @@ async function main() {
   let end = () => {};
   const ended = new Promise((resolve) => { end = resolve; });
   for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, end);
-  report('loggedIn', { users: users.length }); // a test may send SIGTERM as soon as it sees this
+  report('loggedIn', { users: users.length, url: base }); // a test may send SIGTERM as soon as it sees this
   if (options.seconds > 0) setTimeout(end, options.seconds * 1000);
   const ticker = setInterval(() => report('second', stats.totals()), 1000);
   stats.lastGood = performance.now();
-  const loops = users.map((user) => keepVisiting(user, options.every, () => running));
+  const loops = users.map((user) => keepVisiting(user, options, () => running));
   await ended;
 
   running = false;
@@ -164,7 +202,9 @@ async function main() {
   stats.mark();
   await Promise.all(loops);
   const stillIn = await Promise.all(users.map(stillLoggedIn));
-  report('done', { ...stats.totals(), users: users.length, stillLoggedIn: stillIn.filter(Boolean).length });
+  const logouts = sum(users.map((user) => user.ended.length));
+  const revived = sum(await Promise.all(users.map((user) => user.countRevived())));
+  report('done', { ...stats.totals(), logouts, revived, users: users.length, stillLoggedIn: stillIn.filter(Boolean).length });
   agent.destroy();
   server.close();
   redis.disconnect();

@@ -92,7 +92,7 @@ type ExpressReport struct {
 	Slowest                                         int   // latency of the slowest page, in ms
 	Outages                                         []int // length of each outage, in ms
 	Errors                                          map[string]int
-	Users, StillLoggedIn                            int
+	Users, StillLoggedIn, Logouts, Revived          int
 }
 
 // CheckSessions fails the test if a session was lost, mixed up or rolled back. A busy machine
