@@ -17,8 +17,8 @@ import (
 // Names match redis_exporter where it has an equivalent.
 var metrics = []metric{
 	{"redis_up", "Always 1 while the node is responding.", gauge, func(*sample) float64 { return 1 }},
-	{"redis_uptime_in_seconds", "Seconds since the node started.", gauge, func(s *sample) float64 { return s.uptime }},
-	{"redis_start_time_seconds", "Start time of the node in seconds since the Unix epoch.", gauge, func(s *sample) float64 { return float64(s.cfg.Clock.WallMilli())/1000 - s.uptime }},
+	{"redis_uptime_in_seconds", "Seconds since the node started.", gauge, func(s *sample) float64 { return s.uptime() }},
+	{"redis_start_time_seconds", "Start time of the node in seconds since the Unix epoch.", gauge, func(s *sample) float64 { return float64(s.cfg.Clock.WallMilli())/1000 - s.uptime() }},
 	{"redis_process_id", "Process ID.", gauge, func(*sample) float64 { return float64(os.Getpid()) }},
 	{"redis_cpu_sys_seconds_total", "System CPU time used by the process.", counter, func(*sample) float64 { sys, _ := cpuSeconds(); return sys }},
 	{"redis_cpu_user_seconds_total", "User CPU time used by the process.", counter, func(*sample) float64 { _, user := cpuSeconds(); return user }},

@@ -35,7 +35,6 @@ type sample struct {
 	store    store.Stats
 	sentinel activity.Stats
 	saves    nodeapi.SaveStatus
-	uptime   float64 // seconds
 	steering raftfsm.Steering
 	digests  digestcheck.Stats
 	relay    forward.RelayStats
@@ -56,13 +55,14 @@ func newSample(m *monitor.Monitor) *sample {
 		store:    m.StoreStats(),
 		sentinel: cfg.Sentinel.Stats(),
 		saves:    cfg.Saves(),
-		uptime:   (cfg.Clock.Boot() - cfg.Started).Seconds(),
 		steering: cfg.FSM.Steering(),
 		digests:  cfg.Digests.Stats(),
 		relay:    cfg.Relay.Stats(),
 		sharding: m.Sharding(),
 	}
 }
+
+func (s *sample) uptime() float64 { return (s.cfg.Clock.Boot() - s.cfg.Started).Seconds() }
 
 func (s *sample) skew() float64 {
 	if !s.cfg.FSM.TimeKnown() {
