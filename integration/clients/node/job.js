@@ -178,6 +178,7 @@ async function main() {
   const options = parse(process.argv.slice(2), { users: 200, every: 300, seconds: 0, logout: 0, client: '', sentinels, name: 'mymaster' });
   const redis = options.client ? loadClient(options.client) : createClient(options);
   const server = createApp(redis).listen(0, '127.0.0.1');
+  server.keepAliveTimeout = 0; // closing an idle connection would race with its next request
   await new Promise((resolve) => { server.once('listening', resolve); });
   const base = `http://127.0.0.1:${server.address().port}`;
   const agent = new http.Agent({ keepAlive: true, maxSockets: options.users });
