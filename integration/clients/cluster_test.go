@@ -3,32 +3,12 @@ package clients_test
 import (
 	"strconv"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/integration/internal/clientlib"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
-
-// clusterLibraries lists the libraries that are tested in cluster mode, through
-// cluster-client-port.
-var clusterLibraries = []clientlib.Library{
-	{
-		Name: "go-redis ClusterClient", Version: "9.23.0", Dir: "go/goredis", Args: []string{"cluster"},
-		FailureReason: "returns its cached dial error for up to a second after a node has restarted",
-	},
-	// rueidis does not send READONLY to its seed addresses, so those nodes redirect reads to the
-	// master.
-	{Name: "rueidis, cluster", Version: "1.0.79", Dir: "go/rueidis", Args: []string{"cluster"}, ReadsNearest: true},
-	{Name: "ioredis Cluster", Version: "5.11.1", Dir: "node", Args: []string{"cluster-driver.js", "ioredis"}},
-	{Name: "node-redis createCluster", Version: "6.3.1", Dir: "node-redis6", Args: []string{"cluster.js"}},
-	{
-		Name: "redis-py RedisCluster", Version: "4.3.4", Dir: "python", Args: []string{"redis_py_cluster.py"},
-		MaxOutage: 4 * time.Second, OutageReason: "tries a dead node five times, 0.25 s apart",
-	},
-	{Name: "phpredis RedisCluster", Version: "5.3.7", Dir: "php", Args: []string{"phpredis_cluster.php"}},
-}
 
 // P1, P8: six libraries in cluster mode keep working through a master crash and a handover. No
 // acknowledged increment is lost. During a handover no increment fails or is executed twice.
@@ -53,7 +33,7 @@ func BenchmarkClusterClientOutages(b *testing.B) { runClusterClients(b).CheckOut
 // runClusterClients runs the libraries through a crash and two kinds of handover.
 func runClusterClients(t testing.TB, flags ...string) *clientlib.Scenario {
 	t.Helper()
-	libraries := clientlib.Build(t, clusterLibraries)
+	libraries := clientlib.Build(t, clientlib.ClusterLibraries)
 	first := testkit.Ports(t)
 	s := &clientlib.Scenario{T: t, System: deployment.StartHoldfastWith(t, func(i int) []string {
 		return append([]string{"--cluster-client-port", strconv.Itoa(first + i)}, flags...)

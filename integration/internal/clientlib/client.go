@@ -310,8 +310,8 @@ func (c *Client) Outage(from, to time.Duration) time.Duration {
 	return longest
 }
 
-// failed returns how often each failure message was reported in the interval [from, to].
-func (c *Client) failed(from, to time.Duration) map[string]int {
+// Failed returns how often each failure message was reported in the interval [from, to].
+func (c *Client) Failed(from, to time.Duration) map[string]int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	sum := map[string]int{}

@@ -117,6 +117,24 @@ var Batches = []Batch{
 	}},
 }
 
+// ClusterLibraries lists the libraries that are tested in cluster mode.
+var ClusterLibraries = []Library{
+	{
+		Name: "go-redis ClusterClient", Version: "9.23.0", Dir: "go/goredis", Args: []string{"cluster"},
+		FailureReason: "returns its cached dial error for up to a second after a node has restarted",
+	},
+	// rueidis does not send READONLY to its seed addresses, so those nodes redirect reads to the
+	// master.
+	{Name: "rueidis, cluster", Version: "1.0.79", Dir: "go/rueidis", Args: []string{"cluster"}, ReadsNearest: true},
+	{Name: "ioredis Cluster", Version: "5.11.1", Dir: "node", Args: []string{"cluster-driver.js", "ioredis"}},
+	{Name: "node-redis createCluster", Version: "6.3.1", Dir: "node-redis6", Args: []string{"cluster.js"}},
+	{
+		Name: "redis-py RedisCluster", Version: "4.3.4", Dir: "python", Args: []string{"redis_py_cluster.py"},
+		MaxOutage: 4 * time.Second, OutageReason: "tries a dead node five times, 0.25 s apart",
+	},
+	{Name: "phpredis RedisCluster", Version: "5.3.7", Dir: "php", Args: []string{"phpredis_cluster.php"}},
+}
+
 // All returns the libraries of all batches.
 func All() []Library {
 	var all []Library

@@ -22,7 +22,7 @@ func (s *Scenario) CheckClient(t testing.TB, c *Client) {
 	}
 	for i, p := range s.Phases {
 		planned := p.Name == PhaseHandover || p.Name == PhaseStop
-		if failed := c.failed(p.From, s.PhaseEnd(i)); planned && c.FailureReason == "" && len(failed) > 0 {
+		if failed := c.Failed(p.From, s.PhaseEnd(i)); planned && c.FailureReason == "" && len(failed) > 0 {
 			t.Errorf("%s: increments failed during a handover: %v", c.Name, failed)
 		}
 	}
@@ -64,7 +64,7 @@ func (s *Scenario) PhaseEnd(i int) time.Duration {
 func (s *Scenario) Describe(c *Client) string {
 	var b strings.Builder
 	for i, p := range s.Phases {
-		fmt.Fprintf(&b, "\n    %-16s outage %4d ms, failures %v", p.Name+":", c.Outage(p.From, s.PhaseEnd(i)).Milliseconds(), c.failed(p.From, s.PhaseEnd(i)))
+		fmt.Fprintf(&b, "\n    %-16s outage %4d ms, failures %v", p.Name+":", c.Outage(p.From, s.PhaseEnd(i)).Milliseconds(), c.Failed(p.From, s.PhaseEnd(i)))
 	}
 	return b.String()
 }
