@@ -1,0 +1,114 @@
+package sharding_test
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"sync/atomic"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+const policy = "web PREFIX sess: OWNER @json/user TOMBSTONE 3600 MAXAGE 7200"
+
+var withPolicy = []string{"--session-policy", policy}
+
+func sessionOf(user string) string { return `{"user":"` + user + `"}` }
+
+// login returns the command that saves a session without a TTL.
+func login(id, user string) string { return "SET sess:" + id + " " + sessionOf(user) }
+
+// A revocation during the copy reaches the staged sessions, and blocks move with the slots. While
+// no shard serves the slots, a revocation fails.
+func TestRevocationCoversMigratingSessions(t *testing.T) {
+	long(t)
+	f := startClusters(t, 2, layout{gated: true, flags: withPolicy})
+	f[0].run("shard init").succeeds()
+	var logins []string
+	for _, user := range []string{"ann", "bob", "eve"} {
+		logins = append(logins, login(low+user, user), login(high+user, user))
+	}
+	f[:1].pipeline(logins...)
+	f[0].expect("SESSION REVOKE web ann BLOCK 3600", `"ended" :2`)
+	f[0].run("shard add " + f[1].addr()).succeeds()
+	m := startMigration(f[0], f[1], copying)
+	if list := f[1].do("SESSION LIST web bob"); len(list.Elems) != 2 {
+		t.Errorf("SESSION LIST = %s, want two sessions", list)
+	}
+	f[1].expect("SESSION REVOKE web bob", `"ended" :2`)
+	m.advance(released)
+	f[1].expect("SESSION REVOKE web eve", "INCOMPLETE")
+	m.finish()
+	f[0].expect("SESSION REVOKE web eve", `"ended" :1`)
+	f.pipeline(append(logins, login(high+"new", "ann"))...)
+	for _, s := range f {
+		s.expect("KEYS *", "*[]")
+	}
+	id := f[1].slotMap().ID
+	f[1].kill()
+	f[0].expect("SESSION REVOKE web eve", "shard "+id)
+}
+
+// P7: while slots move and masters are killed, a successful revocation leaves no session alive, no
+// tombstone is lost, and MAXAGE does not start again.
+func TestSessionPoliciesSurviveMigrationsAndFailovers(t *testing.T) {
+	long(t)
+	f := startFleet(t, 3, layout{nodes: 3, gated: true, flags: withPolicy})
+	var saves, reads []string
+	for i := range 200 {
+		id := "kept" + strconv.Itoa(i)
+		saves, reads = append(saves, login(id, id)), append(reads, "PEXPIRETIME sess:"+id)
+	}
+	f.pipeline(saves...)
+	want, client := f.record(reads...), f.client()
+	var revoked atomic.Int64
+	stop := background(t, func(ctx context.Context) {
+		for i, nodes := 0, f.nodes(); clock.Sleep(ctx, think); i++ {
+			user := "user" + strconv.Itoa(i)
+			for _, id := range logInAndRevoke(ctx, t, client, nodes[i%len(nodes)], user) {
+				saves = append(saves, login(id, user))
+				want.reads, want.replies = append(want.reads, "EXISTS sess:"+id), append(want.replies, "0")
+				revoked.Add(1)
+			}
+		}
+	})
+	random := testkit.Rand(t)
+	for i, s := range steps {
+		m := startMigration(f[i%3], f[(i+1)%3], s)
+		f[(i+random.IntN(2))%3].master().Kill9()
+		m.finish()
+		f.start()
+		before := revoked.Load()
+		eventually(t, "revocations succeed", func() error { return testkit.Check(revoked.Load() > before, "none did") })
+	}
+	f[0].run("shard rebalance").succeeds()
+	stop()
+	t.Logf("%d sessions were revoked", revoked.Load())
+	f.checkSettled()
+	f.pipeline(saves...)
+	f.checkData(want)
+}
+
+// logInAndRevoke saves several sessions of a user and revokes them on node n. If that succeeds, it
+// checks that the sessions have ended, and returns their IDs.
+func logInAndRevoke(ctx context.Context, t *testing.T, c *redis.ClusterClient, n *testkit.Node, user string) (ids []string) {
+	for i := range 4 {
+		if id := fmt.Sprintf("%d:%s", i, user); c.Set(ctx, "sess:"+id, sessionOf(user), 0).Err() == nil {
+			ids = append(ids, id)
+		}
+	}
+	if _, err := harness.Query(n, "SESSION", "REVOKE", "web", user); err != nil {
+		return nil
+	}
+	for _, id := range ids {
+		if c.Exists(ctx, "sess:"+id).Val() != 0 {
+			t.Errorf("session %s survived its revocation", id)
+		}
+	}
+	return ids
+}
