@@ -96,6 +96,16 @@ func TestUnknownMasterIsClusterDown(t *testing.T) {
 	}
 }
 
+func TestSlotsListsFailedShardsLast(t *testing.T) {
+	v := threeNodes()
+	v.Peers = []Shard{{Slots: slotmap.Range(0, 99), Nodes: v.Nodes[2:]}}
+	v.Slots, v.Nodes = slotmap.Range(100, slotmap.Count-1), v.Nodes[:2]
+	v.Peers[0].Fail(c)
+	if got := text(Renew(nil, v).plain.slots); !strings.HasPrefix(got, "*2 *4 :100 :16383") {
+		t.Errorf("CLUSTER SLOTS returned %s", got)
+	}
+}
+
 type fixed struct{ top *Topology }
 
 func (f fixed) Topology() *Topology { return f.top }

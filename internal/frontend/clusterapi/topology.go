@@ -74,10 +74,15 @@ func (v *View) replies(tls bool) replies {
 	return r
 }
 
-// slots returns the CLUSTER SLOTS reply: each range, its master, and the reachable replicas.
+// slots returns the CLUSTER SLOTS reply: each range, its master, and the reachable replicas. The
+// ranges of failed shards come last, because redis-py cannot start if the first master is down.
 func (v *View) slots(tls bool) resp.Value {
-	var rows []resp.Value
-	for _, s := range v.all() {
+	return resp.Array(append(v.slotRanges(tls, false), v.slotRanges(tls, true)...)...)
+}
+
+// slotRanges returns the sorted ranges of either the failed or the healthy shards.
+func (v *View) slotRanges(tls, failed bool) (rows []resp.Value) {
+	for _, s := range slices.DeleteFunc(v.all(), func(s *Shard) bool { return s.failed != failed }) {
 		var nodes []resp.Value
 		for _, n := range s.masterFirst() {
 			if n.ID == s.Master || !n.Down {
@@ -89,7 +94,7 @@ func (v *View) slots(tls bool) resp.Value {
 		}
 	}
 	slices.SortFunc(rows, func(a, b resp.Value) int { return cmp.Compare(a.Elems()[0].Int64(), b.Elems()[0].Int64()) })
-	return resp.Array(rows...)
+	return rows
 }
 
 // slotsEntry returns a node's entry in CLUSTER SLOTS. Alternative addresses follow the node ID.
