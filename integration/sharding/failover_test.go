@@ -53,22 +53,32 @@ func failOver(t testing.TB) {
 	affected.finish(f)
 }
 
-// P8: while a whole shard is down, both connected and new clients can use the others.
+// P8: while a shard has no quorum, is stopped or has lost its data, both connected and new clients
+// can use the others. It is the first shard, on which libraries tend to rely.
 func TestClientsUseOtherShardsWhileOneIsDown(t *testing.T) {
 	long(t)
 	libraries := buildLibraries(t)
-	f := startThirds(t, layout{})
-	connected := f.startApps(libraries, middle)
-	for _, i := range []int{2, 0} { // libraries treat the first shard specially
-		f[i].kill()
+	f := fleet{newShard(t, layout{nodes: 3}), newShard(t, layout{})}
+	f.start()
+	f.link()
+	f[0].move(f[1]).succeeds()
+	connected := f.startApps(libraries, high+"connected")
+	check := func() {
+		t.Helper()
 		f[1].waitReply("CLUSTER NODES", "master,fail")
 		f[1].expect("CLUSTER INFO", "cluster_state:ok")
-		f[1].run("shard status").fails("5461 of 16384 slots are not served")
-		f.startApps(libraries, thirds[2-i]).finishUndisturbed(f)
+		f[1].run("shard status").fails("8192 of 16384 slots are not served")
+		f.startApps(libraries, high).finishUndisturbed(f)
 		connected.waitWriting()
-		f.start()
-		f.checkCluster()
 	}
+	f[0].master().Kill9()
+	f[0].master().Kill9()
+	check()
+	f[0].kill()
+	check()
+	f[0].wipe()
+	f[0].start()
+	check()
 	connected.finishUndisturbed(f)
 }
 
@@ -89,12 +99,7 @@ func TestMigrationSurvivesKillAtEachStep(t *testing.T) {
 				t.Logf("step: %s", s)
 				checkHistory := f.startHistory(high + string(s))
 				m := startMigration(f[i%2], f[1-i%2], s)
-				killed := victim(m)
-				killed.Kill9()
-				if m.advance(finished); killed == m.Process {
-					m.tool = m.source.move(m.target)
-				}
-				m.succeeds()
+				m.killAndFinish(victim(m))
 				f.checkCluster()
 				f.start()
 				checkHistory(m.target)

@@ -206,11 +206,16 @@ func startClusters(t testing.TB, n int, l layout) (f fleet) {
 func startFleet(t testing.TB, n int, l layout) fleet {
 	t.Helper()
 	f := startClusters(t, n, l)
+	f.link()
+	return f
+}
+
+func (f fleet) link() {
+	f[0].t.Helper()
 	f[0].run("shard init").succeeds()
 	for _, s := range f[1:] {
 		f[0].run("shard add " + s.addr()).succeeds()
 	}
-	return f
 }
 
 // startThirds starts three shards, of which shard i serves the keys with the tag thirds[i].

@@ -172,3 +172,19 @@ func (m migration) finish() {
 	m.target.gate.open()
 	m.succeeds()
 }
+
+// killAndFinish kills the tool or a master, and waits until the migration has completed.
+func (m migration) killAndFinish(victim *testkit.Process) {
+	m.t.Helper()
+	h := m.target.gate.hold.Load()
+	h.reached.Store(false)
+	victim.Kill9()
+	switch {
+	case victim == m.Process:
+		m.advance(finished)
+		m.tool = m.source.move(m.target)
+	case h.step != adopted && h.step != finished:
+		m.await(h.step) // the delayed message then races with a second attempt
+	}
+	m.finish()
+}

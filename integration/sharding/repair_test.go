@@ -20,12 +20,14 @@ func (s *shard) backup() string {
 	return dir
 }
 
-// wipe stops a single-node shard and deletes its data.
+// wipe stops a shard and deletes its data.
 func (s *shard) wipe() {
 	s.t.Helper()
 	s.kill()
-	if err := os.RemoveAll(s.Nodes[0].DataDir); err != nil {
-		s.t.Fatal(err)
+	for _, n := range s.Nodes {
+		if err := os.RemoveAll(n.DataDir); err != nil {
+			s.t.Fatal(err)
+		}
 	}
 }
 
@@ -174,12 +176,16 @@ func (s *shard) waitCurrent() {
 	}
 }
 
-// P1: one shard fails over to its standby and back, and takes part in migrations in between.
+// P1: one shard fails over to its standby and back, and takes part in migrations in between. Its
+// clients follow without being reconfigured.
 func TestShardFailsOverToItsStandby(t *testing.T) {
 	long(t)
+	libraries := buildLibraries(t)
 	f := startFleet(t, 2, layout{})
 	data := f.fill(500)
 	standby := f[:1].startStandbys()[0]
+	f[0].run("shard move 7365 " + f[1].addr()).succeeds()
+	programs := f.startApps(libraries, low)
 	for i := range 2 {
 		f[i].move(f[1-i]).succeeds()
 		standby.run("standby promote").succeeds()
@@ -188,10 +194,12 @@ func TestShardFailsOverToItsStandby(t *testing.T) {
 		f[1].run("shard repair " + f[0].addr()).succeeds()
 		f.checkSettled()
 		f.checkData(data)
+		programs.waitWriting()
 		standby.waitReply("STANDBY STATUS", "fenced")
 		standby.run("standby start --discard --from " + f[0].addr()).succeeds()
 		standby.waitReply("STANDBY STATUS", "following")
 	}
+	programs.finish(f)
 }
 
 // P1: if the standbys of a migration's source and target were cut off at different steps, a repair

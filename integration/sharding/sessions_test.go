@@ -80,8 +80,7 @@ func TestSessionPoliciesSurviveMigrationsAndFailovers(t *testing.T) {
 	random := testkit.Rand(t)
 	for i, s := range steps {
 		m := startMigration(f[i%3], f[(i+1)%3], s)
-		f[(i+random.IntN(2))%3].master().Kill9()
-		m.finish()
+		m.killAndFinish(f[(i+random.IntN(2))%3].master().Process)
 		f.start()
 		before := revoked.Load()
 		eventually(t, "revocations succeed", func() error { return testkit.Check(revoked.Load() > before, "none did") })
