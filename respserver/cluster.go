@@ -27,7 +27,7 @@ func checkSlot(c *client, e *entry, args [][]byte) error {
 		return nil
 	}
 	slot, err := c.slot(e, args)
-	if err == nil && slot != command.NoSlot && !c.state.role.Loading && !c.srv.slotMap().Serves(slot) {
+	if err == nil && slot != command.NoSlot && !c.state.role.Loading && !c.srv.serves(slot) {
 		c.runSegment()
 		return redirectToShard(c, slot)
 	}

@@ -38,6 +38,13 @@ func (s *Server) slotMap() *slotmap.State {
 	return s.cfg.Mesh.SlotMap()
 }
 
+// serves reports whether the cluster serves a slot. A fenced shard serves none, because CLUSTERDOWN
+// makes clients ask the other shards for its successor, whereas READONLY does not.
+func (s *Server) serves(slot int) bool {
+	m := s.slotMap()
+	return m == nil || m.Serves(slot) && s.primacy().IsPrimary()
+}
+
 // spansShards reports whether a command runs on all shards.
 func (s *Server) spansShards(spec *command.Spec) bool {
 	if !spec.Has(command.FlagImplicitKeys) {
@@ -53,7 +60,7 @@ func redirectToShard(c *client, slot int) error {
 	for {
 		changed, m := mesh.Changed(), mesh.SlotMap()
 		switch peer := m.Peer(m.Table.At(slot).Shard); {
-		case m.Offline(), peer == nil && !m.Holds(slot):
+		case m.Offline(), !c.srv.primacy().IsPrimary(), peer == nil && !m.Holds(slot):
 			return resp.ErrSlotUnserved
 		case peer != nil:
 			return resp.Moved(slot, mesh.PeerAddr(peer, c.Secure()))
