@@ -61,6 +61,9 @@ func (v *View) replies(tls bool) replies {
 	m := v.MasterNode()
 	if m == nil {
 		down := resp.Err(resp.ErrClusterDown)
+		if v.Offline {
+			down = resp.Err(resp.ErrShardOffline)
+		}
 		return replies{slots: down, shards: down, nodes: down}
 	}
 	var lines []string

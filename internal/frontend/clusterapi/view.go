@@ -18,6 +18,7 @@ type View struct {
 	Shard           // the local node's shard
 	Peers   []Shard // the other shards, all of which have a Master
 	Partial bool    // some voters are omitted because they have no port for Redis Cluster clients
+	Offline bool    // the shard serves no slots and has no Master, so clients must ask another shard
 	// Endpoint selects the address type given to clients: config.EndpointIP, EndpointHostname or
 	// EndpointUnknown.
 	Endpoint string
@@ -101,7 +102,7 @@ func (v *View) find(id string) (*Shard, *Node) {
 
 // same reports whether two views are equal, ignoring At and Live.
 func (v *View) same(o *View) bool {
-	return v.Self == o.Self && v.Endpoint == o.Endpoint && sameShard(v.Shard, o.Shard) && slices.EqualFunc(v.Peers, o.Peers, sameShard)
+	return v.Self == o.Self && v.Offline == o.Offline && v.Endpoint == o.Endpoint && sameShard(v.Shard, o.Shard) && slices.EqualFunc(v.Peers, o.Peers, sameShard)
 }
 
 func sameShard(s, o Shard) bool {

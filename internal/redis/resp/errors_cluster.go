@@ -43,6 +43,10 @@ const (
 	ErrShardMaxPerOwner = Error("ERR a sharded cluster cannot enforce MAXPEROWNER; remove it from the session policy")
 )
 
+// ErrShardOffline is the reply to a topology query on a shard that serves no slots. It repeats its
+// prefix, because redis-py 4 tries the next seed node only if the rest of the message contains it.
+const ErrShardOffline = Error("CLUSTERDOWN This shard is offline (CLUSTERDOWN); ask a node of another shard")
+
 // Incomplete returns the error for a SESSION LIST or, if revoke is set, a SESSION REVOKE that did
 // not reach all shards.
 func Incomplete(revoke bool, why string) Error {

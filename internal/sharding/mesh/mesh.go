@@ -201,7 +201,7 @@ func (m *Mesh) Extend(v *clusterapi.View) {
 	case s == nil:
 		return
 	case s.Offline() || !m.cfg.Store.Primacy().Writable(): // make clients ask another node
-		v.Master = ""
+		v.Master, v.Offline = "", true
 		return
 	case v.Master == "" && len(s.Peers) > 0:
 		v.Fail(*m.master.Load())
