@@ -191,6 +191,7 @@ func TestShardFailsOverToItsStandby(t *testing.T) {
 		standby.run("standby promote").succeeds()
 		f[0], standby = standby, f[0]
 		f[0].checkOffline()
+		standby.expect("SET "+low+" v", "CLUSTERDOWN")
 		f[1].run("shard repair " + f[0].addr()).succeeds()
 		f.checkSettled()
 		f.checkData(data)
