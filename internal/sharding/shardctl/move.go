@@ -88,7 +88,9 @@ func (t *Tool) connectIdle(ctx context.Context) (deployment, error) {
 	for _, s := range d {
 		held += s.State.Held().Len()
 	}
-	switch {
+	switch err := t.awaitAll(ctx, d); { // reveals a migration that began while the shards were read
+	case err != nil:
+		return nil, err
 	case d.offers() != offers:
 		return nil, slotmap.ErrConflict
 	case held != slotmap.Count:
@@ -173,7 +175,7 @@ func (t *Tool) execute(ctx context.Context, d deployment, moves []move) error {
 			}
 			batch := left.Highest(size)
 			if err := t.migrate(ctx, d, move{m.from, m.to, batch}); err != nil {
-				return fmt.Errorf("stopped after %d of %d slots: %w", done, total, err)
+				return fmt.Errorf("stopped after %d of %d slots: %w", done, total, t.explain(ctx, m.to, err))
 			}
 			left, done = left.Minus(batch), done+batch.Len()
 			t.printf("[%3d%%] Moved %d slots from shard %s to shard %s.", 100*done/total, batch.Len(), m.from.id, m.to.id)
@@ -185,6 +187,14 @@ func (t *Tool) execute(ctx context.Context, d deployment, moves []move) error {
 		t.printf("Moved %d slots in %.1f s.", total, (clock.Mono() - started).Seconds())
 	}
 	return nil
+}
+
+// explain returns err, unless the migration failed because another operator removed its target.
+func (t *Tool) explain(ctx context.Context, target *shard, err error) error {
+	if t.refresh(ctx, target) == nil && target.State.Removed {
+		return slotmap.ErrConflict
+	}
+	return err
 }
 
 // migrate moves one batch, and then refreshes all shards.
