@@ -222,7 +222,7 @@ func TestRepairReconcilesPromotedStandbys(t *testing.T) {
 			f := startFleet(t, 2, layout{gated: true})
 			data := f.fill(200)
 			standbys := promoteAfterMigration(f, c.cutOff)
-			repair := "shard repair " + standbys[1].addr()
+			repair := "shard repair --shards 2 " + standbys[1].addr()
 			if c.want == "" {
 				standbys[0].run(repair).fails("no shard has the keys of slots " + upperHalf)
 				standbys[0].run(repair + " --accept-loss").succeeds()
