@@ -96,12 +96,13 @@ func TestSessionPoliciesSurviveMigrationsAndFailovers(t *testing.T) {
 // logInAndRevoke saves several sessions of a user and revokes them on node n. If that succeeds, it
 // checks that the sessions have ended, and returns their IDs.
 func logInAndRevoke(ctx context.Context, t *testing.T, c *redis.ClusterClient, n *testkit.Node, user string) (ids []string) {
+	t.Helper()
 	for i := range 4 {
 		if id := fmt.Sprintf("%d:%s", i, user); c.Set(ctx, "sess:"+id, sessionOf(user), 0).Err() == nil {
 			ids = append(ids, id)
 		}
 	}
-	if _, err := harness.Query(n, "SESSION", "REVOKE", "web", user); err != nil {
+	if _, err := harness.Query(n, "SESSION", "REVOKE", "web", user); err != nil { //nolint:contextcheck // has its own timeout
 		return nil
 	}
 	for _, id := range ids {
