@@ -16,7 +16,7 @@ import (
 // Package command rejects a call whose slot the shard does not serve. This file turns that
 // rejection into a redirection, and anticipates it so that most such calls never reach the log.
 
-// Mesh gives access to the other shards of a sharded cluster.
+// Mesh gives access to the other shards of the deployment.
 type Mesh interface {
 	// SlotMap returns the slot map, or nil if the cluster is not sharded. It must be cheap.
 	SlotMap() *slotmap.State

@@ -20,7 +20,7 @@ import (
 func (c *connection) slotMap(ctx context.Context) (m *slotmap.State, err error) {
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
 	defer cancel()
-	// Users of other clusters do not need the permission for SHARD.
+	// Check INFO first, so that the SHARD INFO permission is needed only in cluster mode.
 	reply, err := c.Do(ctx, "INFO", "cluster")
 	if err != nil || !bytes.Contains(reply.Bytes(), []byte("cluster_enabled:1")) {
 		return nil, err

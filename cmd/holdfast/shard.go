@@ -16,7 +16,7 @@ import (
 func (p program) shardCommand() *cobra.Command {
 	return commandGroup(&cobra.Command{
 		Use:   "shard",
-		Short: "Spread the keys over several clusters",
+		Short: "Distribute keys across several clusters",
 		Long: `Manage clusters that serve one keyspace as a Redis Cluster. The local node, or the
 one that --server names, may belong to any shard. SHARD is a shard's ID, or HOST:PORT of
 one of its nodes. Every command can be interrupted and run again.`,
@@ -32,11 +32,12 @@ one of its nodes. Every command can be interrupted and run again.`,
 		Use:   "add HOST:PORT",
 		Short: "Add an empty cluster as a shard",
 		Long: `Link the cluster of the node at HOST:PORT to all shards. It must be empty, and have the
-same users, session policies and functions. It serves no slots until some are moved to it.`,
+same users, session policies and functions as the existing shards. It serves no slots
+until some are moved to it.`,
 		Example: "  holdfast shard add 10.0.2.1:6379 --server 10.0.1.1:6379",
 	}, cobra.MatchAll(cobra.ExactArgs(1), hostPortArgs), withArg((*shardctl.Tool).Add)), p.withShardTool(&cobra.Command{
 		Use:     "rebalance",
-		Short:   "Give all shards the same number of slots",
+		Short:   "Distribute slots evenly across shards",
 		Long:    "Migrate slots with their keys in batches, while applications keep running.",
 		Example: "  holdfast shard rebalance --server 10.0.1.1:6379",
 	}, nil, withoutArgs((*shardctl.Tool).Rebalance)), p.withShardTool(&cobra.Command{
@@ -46,7 +47,7 @@ same users, session policies and functions. It serves no slots until some are mo
 		Example: "  holdfast shard move 0-999,5000 10.0.2.1:6379 --server 10.0.1.1:6379",
 	}, cobra.ExactArgs(2), moveSlots), p.withShardTool(&cobra.Command{
 		Use:     "remove SHARD",
-		Short:   "Drain a shard and unlink it",
+		Short:   "Drain and remove a shard",
 		Long:    "Move the shard's slots to the others. It keeps redirecting clients until it is stopped.",
 		Example: "  holdfast shard remove 10.0.2.1:6379 --server 10.0.1.1:6379",
 	}, cobra.ExactArgs(1), withArg((*shardctl.Tool).Remove)), p.withShardTool(&cobra.Command{
@@ -81,7 +82,7 @@ func (p program) shardRepairCommand() *cobra.Command {
 		Short: "Reassign slots after a restore, promotion or loss",
 		Long: `Assign every slot to the shard that has its most recent keys. A shard that was restored,
 recovered or promoted serves no slots until this command has run. Name one node of each
-shard that now runs at other addresses. Every shard must be available or declared lost.`,
+shard whose addresses have changed. Every shard must be available or declared lost.`,
 		Example: `  holdfast shard repair --server 10.0.1.1:6379
   holdfast shard repair 10.1.2.1:6379 10.1.3.1:6379 --shards 3 --server 10.1.1.1:6379`,
 	}

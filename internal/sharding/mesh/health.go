@@ -124,7 +124,7 @@ func (o *Overview) check(r, first *Report) (list []Finding) {
 	}
 	switch {
 	case !s.Joined():
-		return add(NotJoined, `Run "holdfast shard init" if it is the first shard, and "holdfast shard add" otherwise.`, "This cluster is not a shard yet, so it serves no keys.")
+		return add(NotJoined, `Run "holdfast shard init" to create a deployment, or "holdfast shard add" on an existing shard. If this cluster has lost its data, restore it instead.`, "This cluster is not a shard yet, so it serves no keys.")
 	case s.Removed:
 		return add(Unlinked, `If "holdfast shard remove" was interrupted, run it again. Then stop the shard's nodes.`, "Shard %s has been removed.", s.ID)
 	case s.Suspended:

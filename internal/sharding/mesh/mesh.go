@@ -68,7 +68,7 @@ type Mesh struct {
 	changed  wake.Signal                      // see Changed
 }
 
-// New returns a Mesh, which needs a call of Run. outbox must be a watcher of the state machine.
+// New returns a Mesh, which is idle until Run is called. outbox must watch the state machine.
 func New(cfg Config, outbox *Outbox) *Mesh {
 	m := &Mesh{cfg: cfg, outbox: outbox, stale: make(chan struct{}, 1), mergeDue: make(chan struct{}, 1)}
 	m.conns.turns = make(chan struct{}, maxRequests)

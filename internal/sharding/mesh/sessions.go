@@ -36,9 +36,9 @@ type part struct {
 }
 
 // Gather executes a valid call of SESSION LIST or SESSION REVOKE by user u on all shards. It
-// repeats the call until the shards that answer in one round served all slots at the time, so a
-// session cannot escape by migrating. If that takes too long, the reply is an error, although some
-// sessions may have been ended.
+// repeats the call until the answers from a single round cover all slots, so a session cannot
+// escape by migrating. After gatherTimeout, the reply is an error, although some sessions may have
+// been ended.
 func (m *Mesh) Gather(ctx context.Context, c *command.Call, u *acl.User) resp.Value {
 	if m.SlotMap().Offline() {
 		return resp.Err(resp.ErrSlotUnserved)

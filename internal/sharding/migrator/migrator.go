@@ -39,7 +39,8 @@ const (
 	maxSkew        = 100 // between the shards' cluster times, in ms
 
 	// The target has caught up once the backlog can be sent in shortRound. If clients write faster
-	// than that, the release stops them after maxRounds, unless they would wait for longRound.
+	// than that, the slots are released after maxRounds, provided that a round takes less than
+	// longRound.
 	shortRound = 25 * time.Millisecond
 	longRound  = time.Second
 	maxRounds  = 10

@@ -56,7 +56,7 @@ func (t *Tool) probe(ctx context.Context, from, to *shard) error {
 		case err != nil:
 			return fmt.Errorf("%s: %w. Shards log in to each other with masteruser and masterauth, or with requirepass", addr, err)
 		case string(reply.Bytes()) != to.Cluster:
-			return fmt.Errorf("%s: the address that %s advertises leads to another cluster; see cluster-announce-ip", addr, to)
+			return fmt.Errorf("%s: the address that %s advertises belongs to another cluster; see cluster-announce-ip", addr, to)
 		}
 	}
 	return nil

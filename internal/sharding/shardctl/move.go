@@ -14,7 +14,7 @@ type move struct {
 	slots    slotmap.Set
 }
 
-// Move migrates slots to the named shard; see Remove.
+// Move migrates slots to the shard that name identifies by ID or node address.
 func (t *Tool) Move(ctx context.Context, slots slotmap.Set, name string) error {
 	d, err := t.connectIdle(ctx)
 	if err != nil {
@@ -149,7 +149,7 @@ func (t *Tool) awaitMigration(ctx context.Context, s *shard) error {
 const (
 	batchKeys  = 20_000
 	batchBytes = 32 << 20
-	maxBatches = 32 // for all slots of a shard
+	maxBatches = 32 // per move
 )
 
 // batchSlots returns the number of slots per batch, assuming that keys are spread evenly.

@@ -13,7 +13,7 @@ import (
 
 // RepairOptions holds the arguments of Repair.
 type RepairOptions struct {
-	Addrs []string // one node of each shard that the others know by other addresses
+	Addrs []string // one node of each shard whose addresses have changed
 	Lost  []string // IDs of the shards to forget
 	// Shards, if not 0, is the number of shards that must take part. It is required if all are
 	// copies, which do not know about shards that were added later.
@@ -60,9 +60,9 @@ func checkComplete(d deployment, want int) error {
 	switch {
 	case want == 0 && !slices.ContainsFunc(d, func(s *shard) bool { return !s.State.Suspended }):
 		return fmt.Errorf("only restored or promoted shards were found, and they may not know about shards that were added later. "+
-			"Add the address of any shard that is missing, or confirm the number of shards with --shards %d", len(d))
+			"Pass the address of any missing shard, or confirm the number of shards with --shards %d", len(d))
 	case want != 0 && want != len(d):
-		return fmt.Errorf("--shards is %d, but the repair found %d; add the address of any shard that is missing", want, len(d))
+		return fmt.Errorf("--shards is %d, but the repair found %d; pass the address of any missing shard", want, len(d))
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (t *Tool) findSurvivors(ctx context.Context, o *RepairOptions) (deployment,
 		case s.err == nil:
 			d = append(d, s)
 		case !lost:
-			return nil, fmt.Errorf("%s is unavailable: %w. If it now runs elsewhere, add the address of one of its nodes. If its data is gone, add --lost %s", s, s.err, s.id)
+			return nil, fmt.Errorf("%s is unavailable: %w. If it now runs elsewhere, pass the address of one of its nodes. If its data is gone, add --lost %s", s, s.err, s.id)
 		}
 	}
 	if len(d) == 0 {

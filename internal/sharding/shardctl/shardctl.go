@@ -276,7 +276,7 @@ func (t *Tool) survey(ctx context.Context, wait time.Duration) (d deployment, er
 	if err != nil {
 		return nil, err
 	}
-	_ = retry(ctx, wait, func() error { // the shards hold their errors
+	_ = retry(ctx, wait, func() error { // each shard records its own error
 		_ = t.refresh(ctx, first)
 		d = t.explore(ctx, first)
 		return d.check()
@@ -325,7 +325,7 @@ func (t *Tool) resolve(ctx context.Context, d deployment, name string) (*shard, 
 		return s, nil
 	}
 	if !strings.Contains(name, ":") {
-		return nil, fmt.Errorf(`there is no shard %q; give an ID from "holdfast shard status", or HOST:PORT of one of the shard's nodes`, name)
+		return nil, fmt.Errorf(`there is no shard %q; specify an ID from "holdfast shard status", or HOST:PORT of one of the shard's nodes`, name)
 	}
 	named, err := t.openShard(ctx, name)
 	switch {
