@@ -39,8 +39,8 @@ func (r *Reader) Versions(keys [][]byte) []uint64 {
 
 // Unchanged reports whether the key is still at the given version, which was obtained from Version.
 // Swapping the database counts as a change. For an absent key, Unchanged may report a spurious
-// change if another key in the same shard was written and removed, or if the database was written
-// to and then flushed, or if the cluster has adopted any hash slots.
+// change if another key in the same hash table shard was written and removed, or if the database
+// was written to and then flushed, or if the cluster has adopted any hash slots.
 func (r *Reader) Unchanged(key []byte, version uint64) bool {
 	if m := r.SlotMap(); m != nil && (!m.Serves(slotmap.SlotOf(key)) || version&absent != 0 && version&^absent < m.Adopted) {
 		return false

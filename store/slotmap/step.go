@@ -62,8 +62,9 @@ func ParseEvent(name, body []byte) (Event, error) {
 
 // Errors returned by Step.
 const (
-	ErrNotJoined     = resp.Error("ERR the cluster is not a shard; run 'holdfast shard init' or 'holdfast shard add'")
+	ErrNotJoined     = resp.Error("ERR the cluster is not a shard; if it is new, run 'holdfast shard init' or 'holdfast shard add', and if it has lost its data, restore it")
 	ErrJoined        = resp.Error("ERR the cluster is already a shard of another deployment")
+	ErrAdded         = resp.Error("ERR the cluster has already been added to a deployment, so it cannot start a new one")
 	ErrTooManyShards = resp.Error("ERR a deployment can have at most 16 shards")
 	ErrNeedsRepair   = resp.Error("ERR the shard's slot map may be stale; run 'holdfast shard repair'")
 	ErrNotLinked     = resp.Error("ERR the shards are not linked; see 'holdfast shard status'")
@@ -97,7 +98,7 @@ func (Init) apply(s *State, env Env) error {
 	case !s.Joined():
 		s.ID, s.Deployment, s.Table = id, id, initialTable(id)
 	case s.ID != s.Deployment || s.Removed:
-		return ErrJoined
+		return ErrAdded
 	}
 	return s.checkActive()
 }

@@ -110,7 +110,7 @@ func (o *Overview) Findings() (list []Finding) {
 		list = append(list, o.check(s.Report, cmp.Or(first, s.Report))...)
 	}
 	if n := o.Unserved().Len(); n > 0 {
-		list = append(list, Finding{Unserved, fmt.Sprintf("%d of %d slots are not served.", n, slotmap.Count), `Run "holdfast shard status".`})
+		list = append(list, Finding{Unserved, fmt.Sprintf("%d of %d slots are not served.", n, slotmap.Count), `If there is no other problem, run "holdfast shard repair".`})
 	}
 	slices.SortStableFunc(list, func(a, b Finding) int { return cmp.Compare(a.Kind, b.Kind) })
 	return list

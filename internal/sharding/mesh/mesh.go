@@ -94,7 +94,7 @@ func (m *Mesh) Refresh() {
 // Changed returns a channel that is closed by the next Refresh of a sharded cluster.
 func (m *Mesh) Changed() <-chan struct{} { return m.changed.Next() }
 
-// SetProblem sets the value of Info.Problem.
+// SetProblem sets the value of NodeStatus.Problem.
 func (m *Mesh) SetProblem(text string) { m.problem.Store(&text) }
 
 // Run maintains the links and this node's report until ctx is canceled.

@@ -37,7 +37,12 @@ func (r *Report) Peer() slotmap.Peer {
 // acknowledged before the request.
 type Info struct {
 	Report
-	Self string // the node's ID
+	Self   string // the node's ID
+	Status NodeStatus
+}
+
+// NodeStatus is the part of an Info that only tools need.
+type NodeStatus struct {
 	// Configured is set if the node has the sharded directive, and all voters have a port for Redis
 	// Cluster clients.
 	Configured  bool
@@ -92,17 +97,17 @@ func (m *Mesh) publishReport() {
 
 func (m *Mesh) info() *Info {
 	v := m.cfg.Local(true) // before the state is read
-	info := &Info{
-		Report: m.newReport(&v), Self: v.Self, Configured: m.cfg.Settings.Config().Sharded && !v.Partial,
-		Now: m.cfg.Cluster.Now(), Bytes: m.cfg.Store.Used(), Problem: *m.problem.Load(), BrokenLinks: map[string]string{},
+	status := NodeStatus{
+		Configured: m.cfg.Settings.Config().Sharded && !v.Partial,
+		Now:        m.cfg.Cluster.Now(), Bytes: m.cfg.Store.Used(), Problem: *m.problem.Load(), BrokenLinks: map[string]string{},
 	}
-	m.cfg.Store.View(0, 0, func(r *store.Reader) { info.Keys = int64(r.Len()) })
+	m.cfg.Store.View(0, 0, func(r *store.Reader) { status.Keys = int64(r.Len()) })
 	for id, l := range *m.links.Load() {
 		if err := l.status.Load().err; err != nil {
-			info.BrokenLinks[id] = err.Error()
+			status.BrokenLinks[id] = err.Error()
 		}
 	}
-	return info
+	return &Info{Report: m.newReport(&v), Self: v.Self, Status: status}
 }
 
 // Digests identifies the replicated state that must be the same on all shards.

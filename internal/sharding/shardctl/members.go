@@ -44,7 +44,7 @@ func (t *Tool) probe(ctx context.Context, from, to *shard) error {
 		addr := mesh.Addr(&from.Nodes[i].Node, t.TLS)
 		err := retry(ctx, requestTimeout, func() error { // the node may still be loading
 			info, err := t.info(ctx, addr)
-			if err == nil && !info.Configured {
+			if err == nil && !info.Status.Configured {
 				return fmt.Errorf("%s: %w", addr, errDirective)
 			}
 			return err

@@ -135,8 +135,8 @@ func (t *Tool) awaitMigration(ctx context.Context, s *shard) error {
 		if err := t.await(ctx, s); err != nil {
 			return err
 		}
-		if s.Problem != "" && s.Problem != problem && s.State.Out.ID != 0 {
-			problem = s.Problem
+		if s.Status.Problem != "" && s.Status.Problem != problem && s.State.Out.ID != 0 {
+			problem = s.Status.Problem
 			t.printf("Shard %s is retrying: %s", s.id, problem)
 		}
 	}
@@ -154,7 +154,7 @@ const (
 
 // batchSlots returns the number of slots per batch, assuming that keys are spread evenly.
 func batchSlots(s *shard) int {
-	batches := int(min(1+max(s.Keys/batchKeys, s.Bytes/batchBytes), maxBatches))
+	batches := int(min(1+max(s.Status.Keys/batchKeys, s.Status.Bytes/batchBytes), maxBatches))
 	return (s.State.Held().Len() + batches - 1) / batches
 }
 

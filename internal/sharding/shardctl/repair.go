@@ -74,7 +74,7 @@ func planRepair(d deployment, acceptLoss bool) (slotmap.RepairPlan, error) {
 	}
 	p := slotmap.PlanRepair(states)
 	if list := losses(&p); len(list) > 0 && !acceptLoss {
-		return p, fmt.Errorf("%s. Restore a more recent backup, or add --accept-loss", strings.Join(list, ", and "))
+		return p, fmt.Errorf("%s. Unless a more recent backup has these keys, add --accept-loss to continue", strings.Join(list, ", and "))
 	}
 	return p, nil
 }

@@ -28,7 +28,7 @@ func (t *Tool) Status(ctx context.Context) (healthy bool, err error) {
 	for _, s := range d {
 		status := mesh.ShardStatus{ID: s.id, Err: s.err}
 		if s.Info != nil {
-			status.Report, o.Now = &s.Report, cmp.Or(o.Now, s.Now)
+			status.Report, o.Now = &s.Report, cmp.Or(o.Now, s.Status.Now)
 			details, links = append(details, describeWork(s)...), append(links, brokenLinks(d, s)...)
 		}
 		o.Shards = append(o.Shards, status)
@@ -53,7 +53,7 @@ func (t *Tool) Status(ctx context.Context) (healthy bool, err error) {
 
 // adviceOf omits the advice to run this very command.
 func adviceOf(f mesh.Finding) string {
-	if f.Kind == mesh.Stalled || f.Kind == mesh.Unserved {
+	if f.Kind == mesh.Stalled {
 		return ""
 	}
 	return f.Advice
@@ -64,14 +64,14 @@ func describeMaster(s *shard) string {
 		return "-\t-\t-\t-"
 	}
 	up := slices.DeleteFunc(slices.Clone(s.Nodes), func(n clusterapi.Node) bool { return n.Down })
-	return fmt.Sprintf("%s\t%d of %d\t%d\t%s", s.addr, len(up), len(s.Nodes), s.Keys, humanize.IBytes(uint64(s.Bytes)))
+	return fmt.Sprintf("%s\t%d of %d\t%d\t%s", s.addr, len(up), len(s.Nodes), s.Status.Keys, humanize.IBytes(uint64(s.Status.Bytes)))
 }
 
 func describeWork(s *shard) (lines []string) {
 	if out := &s.State.Out; out.ID != 0 {
 		lines = append(lines, fmt.Sprintf("Shard %s is migrating slots %s to shard %s.", s.id, out.Slots, out.Target))
-		if s.Problem != "" {
-			lines = append(lines, "Its last attempt failed: "+s.Problem)
+		if s.Status.Problem != "" {
+			lines = append(lines, "Its last attempt failed: "+s.Status.Problem)
 		}
 	}
 	if !s.State.Garbage.IsZero() {
@@ -83,7 +83,7 @@ func describeWork(s *shard) (lines []string) {
 // brokenLinks reports the shards that this tool can reach, but s cannot.
 func brokenLinks(d deployment, s *shard) (list []mesh.Finding) {
 	for _, other := range d {
-		if why := s.BrokenLinks[other.id]; why != "" && other.err == nil && !other.State.Suspended {
+		if why := s.Status.BrokenLinks[other.id]; why != "" && other.err == nil && !other.State.Suspended {
 			list = append(list, mesh.Finding{
 				Kind: mesh.Unavailable, Text: fmt.Sprintf("Shard %s cannot reach shard %s: %s.", s.id, other.id, why),
 				Advice: "Check the network, masteruser, masterauth and the TLS certificates.",
