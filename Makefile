@@ -119,9 +119,9 @@ MUTANTS ?= integration/sim/mutants/*.patch
 DURATION ?= 10m
 FUZZTIME ?= 10s
 
-sim: ## simulate SEEDS= (100) seeds starting at FIRST= (random), or replay SEED=; OMIT= skips steps, PATCH= applies a mutant
+sim: ## simulate SEEDS= (100) seeds of SCENARIO= (any) starting at FIRST= (random), or replay SEED=; OMIT= skips steps, PATCH= applies a mutant
 	$(GO) run ./integration/sim $(addprefix --seed=,$(SEED)) $(addprefix --omit=,$(OMIT)) $(addprefix --patch=,$(PATCH)) \
-		$(addprefix --first=,$(FIRST)) --seeds=$(SEEDS)
+		$(addprefix --first=,$(FIRST)) $(addprefix --scenario=,$(SCENARIO)) --seeds=$(SEEDS)
 
 mutants: ## check that the simulator catches each deliberate bug (MUTANTS= selects patch files)
 	$(GO) run ./integration/sim --mutants $(MUTANTS)

@@ -22,7 +22,7 @@ type options struct {
 	seed, first, seeds uint64
 	omit               []int
 	twice, keepGoing   bool
-	patch              string
+	patch, scenario    string
 	mutants            bool
 	out                string
 }
@@ -33,6 +33,7 @@ func main() {
 	pflag.IntSliceVar(&o.omit, "omit", nil, "with --seed, omit these workloads and faults")
 	pflag.Uint64Var(&o.seeds, "seeds", 100, "number of seeds to run (with --mutants, at most this many for each)")
 	pflag.Uint64Var(&o.first, "first", 0, "the first seed (default random, or 1 with --mutants)")
+	pflag.StringVar(&o.scenario, "scenario", "", "skip the seeds of other scenarios")
 	pflag.BoolVar(&o.twice, "twice", false, "run each seed twice and compare the traces")
 	pflag.BoolVar(&o.keepGoing, "keep-going", false, "list all failing seeds instead of shrinking the first")
 	pflag.StringVar(&o.patch, "patch", "", "apply this patch to the product first")
@@ -63,9 +64,13 @@ func (o *options) run(ctx context.Context, w io.Writer, patches []string) error 
 	if o.first == 0 {
 		o.first = 1 + rand.Uint64N(1e12)
 	}
-	fmt.Fprintf(w, "running seeds %d to %d\n", o.first, o.first+o.seeds-1)
+	trials, err := o.trials(ctx, s)
+	if err != nil || len(trials) == 0 {
+		return err
+	}
+	fmt.Fprintf(w, "running %d seeds from %d to %d\n", len(trials), trials[0].seed, trials[len(trials)-1].seed)
 	var sum summary
-	for r := range s.search(ctx, sequence(o.first, o.seeds), o.twice) {
+	for r := range s.search(ctx, trials, o.twice) {
 		sum.add(&r)
 		if r.Guarantee == "" {
 			continue
@@ -82,6 +87,19 @@ func (o *options) run(ctx context.Context, w io.Writer, patches []string) error 
 		sum.print(w)
 	}
 	return errors.Join(ctx.Err(), sum.check())
+}
+
+// trials returns the seeds to search.
+func (o *options) trials(ctx context.Context, s *simulator) ([]trial, error) {
+	if o.scenario == "" {
+		return sequence(o.first, o.seeds), nil
+	}
+	plans, err := s.plans(ctx, o.first, (o.seeds+10)*plansPerRun)
+	if err != nil {
+		return nil, err
+	}
+	trials, err := candidates("Needs: ^"+o.scenario+" nodes:", plans)
+	return trials[:min(o.seeds, uint64(len(trials)))], err
 }
 
 // replay runs one trial, and describes it and its outcome.

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // Harness holds the parts of an ephemeral node that package holdfasttest controls. No directive can
@@ -101,6 +102,9 @@ func (i *Instance) State() State {
 	}
 	return s
 }
+
+// SlotMap returns the node's slot map, or nil if the cluster is not sharded.
+func (i *Instance) SlotMap() *slotmap.State { return i.node.state.SlotMap() }
 
 // HandOver makes the best candidate the master, as RAFT TRANSFER does.
 func (i *Instance) HandOver(ctx context.Context) error { return i.node.membership.Transfer(ctx, "") }

@@ -31,8 +31,8 @@ type ConnID struct {
 }
 
 // Client sends commands to the master and never retries them. It finds the master through the
-// Sentinel ports or, if the cluster forwards commands, may use any node. It reconnects as needed
-// and is not safe for concurrent use.
+// Sentinel ports or, among shards, by following MOVED. If the cluster forwards commands, it may use
+// any node. It reconnects as needed and is not safe for concurrent use.
 type Client struct {
 	env    *Env
 	name   string
@@ -71,6 +71,10 @@ func (t *Target) Query(addr string, args ...string) (testkit.Reply, error) {
 func (c *Client) connect() (*testkit.Client, error) {
 	nodes := c.env.Nodes()
 	node := nodes[c.env.IntN(len(nodes))]
+	if c.env.Sharded {
+		conn, _, err := c.env.follow(node.Data, "EXISTS", c.env.Name)
+		return conn, err
+	}
 	if c.env.Forwarding {
 		return c.env.Dial(node.Data)
 	}

@@ -283,7 +283,7 @@ func (w *expiryWorkload) recordTime(e *Env, p *expiryProbe, now, latest timeRead
 	var err error
 	if p.time.source == now.source {
 		err = checkTimeAdvances(p.time, now)
-	} else if master {
+	} else if master && !e.Sharded { // each shard has its own cluster time
 		err = checkTimeAdvances(latest, now)
 	}
 	if err != nil {

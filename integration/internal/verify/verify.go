@@ -31,6 +31,8 @@ type Target struct {
 	LocalReads bool
 	// Forwarding is set for "replica-mode forward", where every node behaves like the master.
 	Forwarding bool
+	// Sharded is set if the nodes belong to several shards, so that clients must follow MOVED.
+	Sharded bool
 	// WrongClocks is set if clock faults may make cluster time inaccurate. Keys must then still
 	// stay expired, but need not expire on time.
 	WrongClocks bool
@@ -63,6 +65,9 @@ type Env struct {
 
 // NewEnv returns an Env whose random choices are determined by seed.
 func NewEnv(name string, t Target, r Recorder, think time.Duration, seed uint64) *Env {
+	if t.Sharded {
+		name = "{" + name + "}" // puts all keys of the workload in one slot
+	}
 	return &Env{Target: t, Recorder: r, Name: name, Think: think, rand: rand.New(rand.NewPCG(seed, 0))}
 }
 

@@ -20,6 +20,7 @@ type plan struct {
 	workloads []verify.Definition
 	faults    []plannedFault // in order of their start times
 	duration  time.Duration  // of the period in which faults start
+	pace      int            // multiplies the frequency of faults
 
 	think   time.Duration // mean pause between a client's operations
 	network time.Duration // mean one-way latency
@@ -84,13 +85,16 @@ func newPlan(seed uint64) *plan {
 			oldRelease:    r.IntN(4) == 0,
 		},
 		duration:    between(r, 100*time.Second, 270*time.Second),
+		pace:        1,
 		think:       pick(r, 100*ms, 300*ms, 300*ms, 1000*ms),
 		network:     pick(r, ms/10, ms/2, 4*ms),
 		sync:        pick(r, ms/5, 2*ms, 10*ms),
 		preempt:     pick[uint64](r, 0, 8, 64),
 		wrongClocks: r.IntN(6) == 0,
 	}
-	p.scenario = pick(r, scenarios()...)
+	if p.scenario = pick(r, scenarios()...); seed%shardedEvery == 0 {
+		p.scenario = shardScenario
+	}
 	if p.scenario.adjust != nil {
 		p.scenario.adjust(p)
 	}
@@ -116,7 +120,7 @@ func (p *plan) scheduleFaults(r *rand.Rand) {
 	if replicated(p) && r.IntN(2) == 0 {
 		kinds = append(kinds, subset(r, races, 2)...)
 	}
-	gap := pick(r, 4*time.Second, 8*time.Second, 15*time.Second)
+	gap := pick(r, 4*time.Second, 8*time.Second, 15*time.Second) / time.Duration(p.pace)
 	for at := between(r, 0, gap); at < p.duration; at += between(r, 0, 2*gap) {
 		// Some faults come in bursts, so that they hit a cluster that is still reacting.
 		for range pick(r, 1, 1, 1, 2, 3) {

@@ -75,6 +75,8 @@ var rarePaths = [][2]string{
 	{"backup files are missing", "backup repaired"},
 	{"backups have resumed", "backups resumed after a failure"},
 	{"the backup has a gap", "new backup after a gap"},
+	{"slots migrated", "slots migrated"},
+	{"slot migration interrupted", "slot migration interrupted"},
 	{"partial resynchronization accepted", "partial resync of a standby"},
 	{"full resynchronization finished", "full or incremental resync of a standby"},
 }

@@ -69,6 +69,7 @@ type world struct {
 
 	clusters    []*cluster
 	pair        *pair          // nil unless the clusters are a standby pair
+	shards      *deployment    // nil unless the clusters are shards
 	clients     []*kernel.Host // one for each workload
 	hosts       int            // number of client hosts, including the operator's
 	faultsEnd   time.Duration  // when the last fault starts, by clock.Mono
