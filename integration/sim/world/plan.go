@@ -20,7 +20,7 @@ type plan struct {
 	workloads []verify.Definition
 	faults    []plannedFault // in order of their start times
 	duration  time.Duration  // of the period in which faults start
-	pace      int            // multiplies the frequency of faults
+	pace      int            // makes faults shorter and more frequent, above all the scenario's
 
 	think   time.Duration // mean pause between a client's operations
 	network time.Duration // mean one-way latency
@@ -113,7 +113,7 @@ func (p *plan) runs(workload string) bool {
 func (p *plan) scheduleFaults(r *rand.Rand) {
 	unfit := func(f *fault) bool { return f.fits != nil && !f.fits(p) }
 	kinds := slices.DeleteFunc(slices.Concat(processFaults, diskFaults, networkFaults, clockFaults, operations), unfit)
-	kinds = append(subset(r, kinds, 8), subset(r, p.scenario.faults, 4)...)
+	kinds = append(subset(r, kinds, 8), slices.Repeat(subset(r, p.scenario.faults, 4), p.pace)...)
 	if r.IntN(2) == 0 {
 		kinds = append(kinds, subset(r, slices.DeleteFunc(slices.Clone(compoundFaults), unfit), 3)...)
 	}
@@ -124,7 +124,7 @@ func (p *plan) scheduleFaults(r *rand.Rand) {
 	for at := between(r, 0, gap); at < p.duration; at += between(r, 0, 2*gap) {
 		// Some faults come in bursts, so that they hit a cluster that is still reacting.
 		for range pick(r, 1, 1, 1, 2, 3) {
-			duration := between(r, 0, pick(r, time.Second, 5*time.Second, 5*time.Second, 20*time.Second))
+			duration := between(r, 0, pick(r, time.Second, 5*time.Second, 5*time.Second, 20*time.Second)) / time.Duration(p.pace)
 			p.faults = append(p.faults, plannedFault{pick(r, kinds...), at + between(r, 0, time.Second), duration, r.Uint64()})
 		}
 	}

@@ -27,10 +27,11 @@ const shardedEvery = 10
 var shardScenario = &scenario{
 	name: "shards",
 	adjust: func(p *plan) {
-		if p.duration /= 4; p.nodes > 3 { // to cost no more than a single cluster
+		// Up to nine nodes are expensive, so a run is short and dense.
+		if p.duration /= 10; p.nodes > 3 || p.logStore != "wal" {
 			p.nodes = 1
 		}
-		p.think, p.pace = min(p.think, 300*time.Millisecond), 3
+		p.think, p.pace = min(p.think, 300*time.Millisecond), 4
 		p.wrongClocks = false // a migration requires the shards' times to agree
 		p.oldRelease = false  // the simulated releases disagree about a replicated command
 	},
@@ -54,7 +55,11 @@ type deployment struct {
 func (w *world) startShards() verify.Target {
 	d := &deployment{world: w}
 	w.shards = d
-	for _, name := range []string{"a", "b", "c"}[:2+rand.N(2)] {
+	shards := []string{"a", "b", "c"}
+	if replicated(w.plan) && rand.N(4) > 0 {
+		shards = shards[:2]
+	}
+	for _, name := range shards {
 		w.startCluster(name, "sharded yes", verify.ShardPolicy).readOnly++ // it may serve no slots
 	}
 	d.eventually("the first shard", func() error { return d.operate("init", time.Minute, (*shardctl.Tool).Init) })
