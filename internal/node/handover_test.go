@@ -384,8 +384,33 @@ func TestMasterHandsOverBeforeDemotion(t *testing.T) {
 		_, err := next.node.handovers.Successor("")
 		return testkit.Check(errors.Is(err, failover.ErrNoSuccessor), "%v", err)
 	})
+	if _, err := next.do("RAFT", "REMOVE", next.node.members.Self().ID); err == nil {
+		t.Error("one of two voters has removed itself without a handover")
+	}
 	if r, err := next.do("SET", "a", "1"); err != nil || string(r.Text) != "OK" {
 		t.Errorf("SET: %v, %v", r, err)
+	}
+}
+
+// A leader that removed itself from two voters could leave the cluster unable to elect another, so
+// the only voter hands over to its replacement first.
+func TestOnlyVoterHandsOverToItsReplacement(t *testing.T) {
+	t.Parallel()
+	all := trio(t, nil, "election-timeout", "1s") // a promotion takes six timeouts
+	old := waitMaster(t, all...)
+	rest := others(all, old)
+	for _, command := range [][]string{
+		{"RAFT", "DEMOTE", rest[0].cfg.NodeID}, {"RAFT", "DEMOTE", rest[1].cfg.NodeID}, {"RAFT", "REPLACE", old.cfg.NodeID, rest[0].cfg.NodeID},
+	} {
+		if _, err := old.do(command...); err != nil {
+			t.Fatalf("%v: %v", command, err)
+		}
+	}
+	waitMaster(t, rest[0])
+	old.stop()
+	_ = old.wait(soon) // an error if the node has noticed its removal
+	if got := old.node.handovers.Completed(); got != 1 {
+		t.Errorf("the old master has handed over %d times", got)
 	}
 }
 

@@ -57,6 +57,9 @@ type Changer struct {
 // New returns a Changer.
 func New(cfg Config) *Changer { return &Changer{cfg: cfg, busy: make(chan struct{}, 1)} }
 
+// Voters returns the number of voters in the latest configuration.
+func (m *Changer) Voters() int { return len(m.cfg.Roster.Latest().Voters) }
+
 // Add adds the node with the given ID and Raft address as a nonvoter. The node is promoted once it
 // has caught up. It must be started with an empty data directory.
 func (m *Changer) Add(ctx context.Context, id, addr string) error {
@@ -78,6 +81,15 @@ func (m *Changer) Remove(ctx context.Context, id string) error {
 
 // Replace waits until the new node has caught up, promotes it, and then removes the old node.
 func (m *Changer) Replace(ctx context.Context, old, with string) error {
+	return m.replace(ctx, old, with, func(c *change) error { return c.remove(ctx, old) })
+}
+
+// PrepareReplace is like Replace, but does not remove the old node.
+func (m *Changer) PrepareReplace(ctx context.Context, old, with string) error {
+	return m.replace(ctx, old, with, func(*change) error { return nil })
+}
+
+func (m *Changer) replace(ctx context.Context, old, with string, finish func(c *change) error) error {
 	for {
 		err := m.change(ctx, func(c *change) error {
 			if _, member := roster.Find(c.Members, old); !member || old == with {
@@ -88,7 +100,7 @@ func (m *Changer) Replace(ctx context.Context, old, with string) error {
 					return err
 				}
 			}
-			return c.remove(ctx, old)
+			return finish(c)
 		})
 		if !errors.Is(err, errLagging) || !clock.Sleep(ctx, m.cfg.Host.ElectionTimeout) {
 			return err

@@ -196,7 +196,17 @@ func (m *Manager) Transfer(ctx context.Context, id string) error {
 // changeSelf changes the master's own membership. It hands over to another node and asks that node
 // to make the change. If there is no successor, this node makes the change itself.
 func (m *Manager) changeSelf(ctx context.Context, c *adminapi.MemberChange) error {
-	if _, err := m.cfg.Handovers.Successor(""); errors.Is(err, failover.ErrNoSuccessor) {
+	if c.Kind == adminapi.ReplaceMember && m.lacksSuccessor() {
+		if err := m.cfg.Raft.Membership().PrepareReplace(ctx, c.ID, c.With); err != nil {
+			return err
+		}
+	}
+	if m.lacksSuccessor() {
+		// If the entry reached only this node's log, this node could not campaign, and would deny
+		// the other voter the vote that it needs (Raft thesis, section 4.2.2).
+		if m.cfg.Raft.Membership().Voters() == 2 {
+			return fmt.Errorf("%w; the other voter must be reachable, and its replica-priority must not be 0", failover.ErrNoSuccessor)
+		}
 		return m.apply(ctx, c)
 	}
 	if err := m.Transfer(ctx, ""); err != nil {
@@ -207,4 +217,9 @@ func (m *Manager) changeSelf(ctx context.Context, c *adminapi.MemberChange) erro
 	}
 	// Do not wait for the entry, because this node may never receive it.
 	return m.cfg.CallMaster(ctx, c)
+}
+
+func (m *Manager) lacksSuccessor() bool {
+	_, err := m.cfg.Handovers.Successor("")
+	return errors.Is(err, failover.ErrNoSuccessor)
 }
