@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast/holdfast/integration/internal/verify"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/sharding/mesh"
 	"github.com/holdfast/holdfast/internal/sharding/shardctl"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store/slotmap"
@@ -47,7 +48,7 @@ var shardScenario = &scenario{
 type deployment struct {
 	*world
 	counter *counter
-	// repairs counts the repairs that have started. Nothing else may make a repair necessary.
+	// repairs counts the repairs that have started. Only they may make the tool ask for another.
 	repairs    int
 	stopMoving func()
 }
@@ -197,7 +198,17 @@ func (d *deployment) reaches(condition func() bool) bool {
 func (d *deployment) settle() {
 	const limit = time.Minute
 	d.stopMoving()
-	d.await("sharding", "the migrations to end", limit, d.idle)
+	d.await("sharding", "the migrations to end", limit, func() error {
+		for _, c := range d.clusters {
+			if c.master() == nil {
+				return errNoMaster
+			}
+			if slices.ContainsFunc(c.slotMap().Peers, d.hasMovedAway) && !c.slotMap().Removed {
+				return errors.Join(errors.New(c.name+" knows no address of a peer"), d.repair(limit))
+			}
+		}
+		return d.idle()
+	})
 	d.await("sharding", "a rebalance", limit, func() error {
 		err := d.operate("rebalance", limit, (*shardctl.Tool).Rebalance)
 		for _, c := range d.clusters[1:] {
@@ -207,6 +218,13 @@ func (d *deployment) settle() {
 			return errors.Join(err, d.repair(limit))
 		}
 		return err
+	})
+}
+
+// hasMovedAway reports whether all the listed nodes of a shard have been replaced.
+func (d *deployment) hasMovedAway(p slotmap.Peer) bool {
+	return !slices.ContainsFunc(p.Nodes, func(n slotmap.Node) bool {
+		return slices.ContainsFunc(d.clusters, func(c *cluster) bool { return c.hasAddress(mesh.Addr(&n, false)) })
 	})
 }
 
@@ -246,9 +264,10 @@ func (d *deployment) checkShard(c *cluster) error {
 	if got, want := m.slotMap().Table, d.clusters[0].slotMap().Table; !slices.Equal(got, want) {
 		return fmt.Errorf("%s has table %v instead of %v", m.ID, got, want)
 	}
-	hidden, err := m.query("EVAL", "return redis.call('DBSIZE') - #redis.call('KEYS', '*')", "0")
-	if err == nil && hidden.Int() != 0 {
-		return fmt.Errorf("%s has %d hidden keys", m.ID, hidden.Int())
+	size, sizeErr := m.query("DBSIZE")
+	keys, err := m.query("KEYS", "*")
+	if err = cmp.Or(sizeErr, err); err == nil && size.Int() != int64(len(keys.Elems)) {
+		return fmt.Errorf("%s has %d keys, of which %d are visible", m.ID, size.Int(), len(keys.Elems))
 	}
 	return err
 }
