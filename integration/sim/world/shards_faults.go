@@ -27,7 +27,16 @@ var shardFaults = []*fault{
 		f.hold()
 	})},
 	{name: "migration canceled", inject: duringMove(func(f *injection, m *move) {
-		defer cut(f.links(hostsOf(m.target.servers...), hostsOf(m.source)))() // until the tool is done
+		// The target's replies are delayed, so that the tool can overtake any one of them.
+		hosts, delay := hostsOf(m.target.servers...), 100*f.plan.network+10*f.plan.sync
+		addDelay := func(d time.Duration) {
+			for _, l := range f.links(hosts, hostsOf(m.source)) {
+				l.Delay += d
+			}
+		}
+		addDelay(delay)
+		defer addDelay(-delay)
+		time.Sleep(between(f.rand, 0, 2*delay))
 		_ = m.operate("cancel", f.patience(), (*shardctl.Tool).Cancel)
 	})},
 	{name: "repair during a migration", inject: duringMove(func(f *injection, m *move) {
