@@ -59,7 +59,11 @@ func (w *world) startCluster(name string, directives ...string) *cluster {
 		s.directives = []string{"peers " + strings.Join(peers, ",")}
 		s.start()
 	}
-	c.await("P8", "the cluster to bootstrap", time.Minute, c.healthy)
+	ready := c.healthy
+	if w.shards != nil { // a shard is not healthy until it has joined
+		ready = c.complete
+	}
+	c.await("P8", "the cluster to bootstrap", time.Minute, ready)
 	c.startMonitoring()
 	return c
 }
