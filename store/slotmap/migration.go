@@ -28,7 +28,7 @@ func (e Offer) apply(s *State, env Env) error {
 	case s.Migrating(), e.ID != s.Offers+1, e.Slots.IsZero(), !e.Slots.Minus(s.Held()).IsZero():
 		return ErrConflict
 	}
-	s.Out, s.Offers, s.Failure = Outgoing{ID: e.ID, Target: e.Target, Slots: e.Slots, Since: env.Now}, e.ID, ""
+	s.Out, s.Offers, s.Aborts.Reason = Outgoing{ID: e.ID, Target: e.Target, Slots: e.Slots, Since: env.Now}, e.ID, ""
 	return nil
 }
 
@@ -47,16 +47,16 @@ func (e Abort) apply(s *State, _ Env) error {
 
 func (s *State) abort(reason string) {
 	if s.Out.ID != 0 && !s.Out.Released {
-		s.Out, s.Failure = Outgoing{}, reason
+		s.Out, s.Aborts.Reason = Outgoing{}, reason
 	}
 }
 
-// Cancel is like Abort for whichever migration is in progress. It also increments State.Cancels.
+// Cancel is like Abort for whichever migration is in progress. It also increments Aborts.Cancels.
 type Cancel struct{}
 
 func (Cancel) apply(s *State, _ Env) error {
 	s.abort("canceled by an operator")
-	s.Cancels++
+	s.Aborts.Cancels++
 	return nil
 }
 

@@ -48,7 +48,7 @@ func (e Repair) apply(s *State, env Env) error {
 		return ErrSweeping
 	}
 	if s.Out.Slots.Overlaps(own) {
-		s.Failure = interrupted
+		s.Aborts.Reason = interrupted
 	}
 	s.discard(s.Held().Minus(own))
 	s.Table, s.Out, s.Adopted = e.Table.assign(own, s.ID, repairStep), Outgoing{}, env.Op
@@ -60,7 +60,7 @@ func (e Repair) apply(s *State, env Env) error {
 // RepairPlan is the result of PlanRepair.
 type RepairPlan struct {
 	Table     Table
-	Stale     Set // slots whose only keys predate a later migration
+	Stale     Set // slots whose only keys may predate a later migration
 	Contested Set // slots that several shards serve, because an earlier repair omitted a shard
 	Missing   Set // slots whose keys no shard holds
 }
@@ -77,6 +77,9 @@ func PlanRepair(shards []*State) (p RepairPlan) {
 	p.Missing = setOf(edges, func(slot int) bool { return holder(shards, slot) == nil })
 	p.Stale = setOf(edges, func(slot int) bool {
 		h := holder(shards, slot)
+		if h != nil && h.Released().Contains(slot) && !includes(shards, h.Out.Target) {
+			return true // the lost target may have adopted the slot
+		}
 		return h != nil && !h.Serves(slot) && migrated(h.Table.At(slot), latest.At(slot))
 	})
 	p.Contested = setOf(edges, func(slot int) bool {
@@ -87,12 +90,16 @@ func PlanRepair(shards []*State) (p RepairPlan) {
 		a := latest.At(slot)
 		if h := holder(shards, slot); h != nil {
 			a.Shard = h.ID
-		} else if !slices.ContainsFunc(shards, func(s *State) bool { return s.ID == a.Shard }) {
+		} else if !includes(shards, a.Shard) {
 			a.Shard = shards[0].ID
 		}
 		return a
 	})
 	return p
+}
+
+func includes(shards []*State, id string) bool {
+	return slices.ContainsFunc(shards, func(s *State) bool { return s.ID == id })
 }
 
 // holder returns the shard with the best claim to a slot, or nil if no shard holds its keys.

@@ -135,6 +135,12 @@ func TestRepairReportsTheSlotsOfALostShard(t *testing.T) {
 	}
 }
 
+func TestRepairReportsSlotsReleasedToALostShard(t *testing.T) {
+	if p := PlanRepair([]*State{after(t, offerLow, Release{1})}); !p.Stale.Equal(low) {
+		t.Errorf("got %+v", p)
+	}
+}
+
 func FuzzParse(f *testing.F) {
 	f.Add(after(f, offerLow).Encode())
 	f.Add(after(f, append(moveLow, openLow)...).Encode())

@@ -37,8 +37,7 @@ type State struct {
 	In  Incoming `json:",omitzero"`
 
 	Offers  uint64 `json:",omitzero"` // ID of the latest outgoing migration
-	Failure string `json:",omitzero"` // why that migration was aborted, if it was
-	Cancels uint64 `json:",omitzero"` // number of Cancel events; stops a rebalance between batches
+	Aborts  Aborts `json:",omitzero"`
 	Adopted uint64 `json:",omitzero"` // Env.Op at which the shard last gained slots
 
 	// Garbage holds the slots whose keys await removal, and Cursor is the position of the scan that
@@ -58,6 +57,12 @@ type Membership struct {
 	Repairing  bool   `json:",omitzero"` // the latest repair is incomplete, so the table must not change
 	Suspended  bool   `json:",omitzero"` // the table may be stale, so the shard serves no slots
 	Removed    bool   `json:",omitzero"` // the shard has left, and only redirects its remaining clients
+}
+
+// Aborts tells the tool that offers migrations why they have ended early.
+type Aborts struct {
+	Reason  string // why the latest outgoing migration was aborted, if it was
+	Cancels uint64 // number of Cancel events; stops a rebalance between batches
 }
 
 // Peer is another shard.

@@ -117,7 +117,7 @@ func (d deployment) offers() (n uint64) {
 
 func (d deployment) cancels() (n uint64) {
 	for _, s := range d {
-		n += s.State.Cancels
+		n += s.State.Aborts.Cancels
 	}
 	return n
 }
@@ -213,8 +213,8 @@ func (t *Tool) migrate(ctx context.Context, d deployment, m move) error {
 	switch s := m.from.State; {
 	case m.slots.Minus(s.Table.Of(m.to.id)).IsZero():
 		return t.awaitAll(ctx, d)
-	case s.Failure != "":
-		return fmt.Errorf("the migration from %s to %s was aborted: %s", m.from, m.to, s.Failure)
+	case s.Aborts.Reason != "":
+		return fmt.Errorf("the migration from %s to %s was aborted: %s", m.from, m.to, s.Aborts.Reason)
 	}
 	return slotmap.ErrConflict
 }

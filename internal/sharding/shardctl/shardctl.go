@@ -325,7 +325,7 @@ func (t *Tool) resolve(ctx context.Context, d deployment, name string) (*shard, 
 		return s, nil
 	}
 	if !strings.Contains(name, ":") {
-		return nil, fmt.Errorf(`there is no shard %q; specify an ID from "holdfast shard status", or HOST:PORT of one of the shard's nodes`, name)
+		return nil, fmt.Errorf(`shard %q does not exist or has already been removed; specify an ID from "holdfast shard status", or HOST:PORT of one of the shard's nodes`, name)
 	}
 	named, err := t.openShard(ctx, name)
 	switch {
