@@ -73,9 +73,9 @@ func (s *Server) slotOf(e *entry, args [][]byte) (int, error) {
 	}
 	switch m := s.slotMap(); {
 	case e.spec.Do.Script == nil && !e.spec.Has(command.FlagImplicitKeys) && (m == nil || !m.Removed || e.spec.Channels == command.NoChannels):
-	case m == nil:
+	case m == nil || m.Removed:
 		slot = 0
-	default:
+	case !m.Served().IsZero():
 		slot = m.Served().First()
 	}
 	return slot, err
