@@ -117,6 +117,55 @@ func TestRestoredShardNeedsRepair(t *testing.T) {
 	f.checkSettled()
 }
 
+// P3: a copy that predates all other shards does not claim their slots without confirmation. If it
+// is confirmed by mistake, the next repair keeps the current keys.
+func TestRestoredShardThatKnowsNoPeers(t *testing.T) {
+	long(t)
+	f := startClusters(t, 2, layout{})
+	f[0].run("shard init").succeeds()
+	backup := f[0].backup()
+	f[0].run("shard add " + f[1].addr()).succeeds()
+	f[0].move(f[1]).succeeds()
+	f[1].do("SET {a}session current")
+	f[0].restore(backup)
+	f[0].run("shard repair").fails("--shards 1")
+	f[0].checkOffline()
+	f[0].run("shard repair --shards 1").succeeds()
+	f[1].run("shard repair").fails("several shards serve slots " + upperHalf)
+	f[1].run("shard repair --accept-loss").succeeds()
+	f.checkSettled()
+	f[1].expect("GET {a}session", "current")
+}
+
+// A logout stays final after its slot has migrated and the target has failed over to its standby.
+func TestMigratedTombstonesReachTheStandby(t *testing.T) {
+	long(t)
+	const policy, save = "SESSION POLICY SET web PREFIX sess: OWNER @json/u TOMBSTONE 3600", `SET sess:{a} {"u":"ann"}`
+	f := startFleet(t, 2, layout{})
+	standby := f[1:].startStandbys()[0]
+	for _, s := range []*shard{f[0], f[1], standby} {
+		s.do(policy)
+	}
+	f[1].expect("EVAL return(7) 0", ":7") // a shard without slots runs scripts without keys
+	f[0].do(save)
+	f[0].do("DEL sess:{a}")
+	f[0].move(f[1]).succeeds()
+	standby.run("standby promote").succeeds()
+	f[0].run("shard repair " + standby.addr()).succeeds()
+	standby.expect(save, "OK")
+	standby.expect("EXISTS sess:{a}", ":0")
+}
+
+// P7: a removed shard, whose users are no longer updated, gives no access to the other shards.
+func TestRemovedShardRedirectsEverything(t *testing.T) {
+	long(t)
+	f := startFleet(t, 2, layout{})
+	f[0].run("shard remove " + f[1].addr()).succeeds()
+	for _, line := range []string{"GET k", "SESSION REVOKE web ann", "SESSION LIST web ann", "SUBSCRIBE news", "PUBLISH news x"} {
+		f[1].expect(line, "MOVED")
+	}
+}
+
 // P1: a shard that is recovered from one node's files serves nothing until a repair, even after a
 // restart. The repair also ends the migration that was in progress.
 func TestRecoveredShardNeedsRepair(t *testing.T) {
