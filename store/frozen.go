@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // Record is one key of a frozen view. It remains valid after the view is released.
@@ -92,8 +93,9 @@ type frozenDB struct {
 	keys     *keyspace
 	len      int
 	epoch    uint64
-	removals []uint64 // shared with the keyspace, so it must not be modified
-	used     bool     // Each has been called
+	removals []uint64     // shared with the keyspace, so it must not be modified
+	used     bool         // Each has been called
+	slots    *slotmap.Set // if not nil, Each omits the keys in other hash slots
 
 	// maxVersion is the highest version that existed at the freeze. An entry with a higher version
 	// has changed since then.
@@ -198,6 +200,16 @@ var errUsed = errors.New("store: this database has already been read from the fr
 // The records share a few large allocations, so retaining one also retains some of its neighbors.
 func (f *Frozen) Each(db int, fn func(rec Record) error) error { return f.each(db, new(buffer), fn) }
 
+// EachInSlots is like Each for database 0, but copies only the keys in the given hash slots.
+func (f *Frozen) EachInSlots(slots slotmap.Set, fn func(rec Record) error) error {
+	f.dbs[0].slots = &slots
+	return f.Each(0, fn)
+}
+
+func (p *frozenDB) selects(key string) bool {
+	return p.slots == nil || p.slots.Contains(slotmap.SlotOf(key))
+}
+
 // EachKey is like Each, but passes only the names of the keys that are live at the view's time. It
 // is cheaper because it does not copy the values. Only one of the two can be called per database.
 func (f *Frozen) EachKey(db int, fn func(key string) error) error {
@@ -228,6 +240,9 @@ func (f *Frozen) each(db int, copies *buffer, fn func(rec Record) error) error {
 		done = part.next == 1<<part.chunkBits
 		for i := range batch {
 			r := &batch[i]
+			if !part.selects(r.key) {
+				continue
+			}
 			err := fn(Record{DB: db, Key: r.key, Value: r.value, ExpireTime: r.expireTime, Version: r.version})
 			if err != nil {
 				return err
@@ -251,8 +266,9 @@ func (f *Frozen) readChunk(part *frozenDB, batch []record, copies *buffer) (reco
 			}
 			batch, saved = append(batch, rec), true
 		}
+		// The first key is copied in any case, so that the lock is held for only one chunk.
 		for _, e := range part.keys.chunk(buf[:0], part.next, part.chunkBits) {
-			if e.version <= part.maxVersion && part.chunkOf(e.hash) == part.next {
+			if e.version <= part.maxVersion && part.chunkOf(e.hash) == part.next && (len(batch) == 0 || part.selects(e.key())) {
 				batch = append(batch, e.record(copies))
 			}
 		}

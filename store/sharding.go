@@ -85,8 +85,11 @@ func (m *RequestMemory) NearlyFull() bool {
 	return m.r.Used() > limit-limit/10
 }
 
+// sweepDue reports whether Sweep has work to do. It waits for an outgoing migration, so that one
+// scan covers all batches of a move.
 func (s *System) sweepDue() bool {
-	return s.SlotMap != nil && !s.SlotMap.Garbage.IsZero() && s.Primacy.IsPrimary()
+	m := s.SlotMap
+	return m != nil && !m.Garbage.IsZero() && (m.Out.ID == 0 || m.Repairing) && s.Primacy.IsPrimary()
 }
 
 // Sweep spends a few milliseconds on removing the keys that the slot map marks as garbage. Database

@@ -79,6 +79,12 @@ func (d *shards) run(verb string, args ...string) {
 	}
 }
 
+func (d *shards) slotMap(shard int) *slotmap.State {
+	info, err := mesh.ParseInfo(d.masters[shard].admin.MustDo(d.h, "SHARD", "INFO").Text)
+	d.h.must(err)
+	return info.State
+}
+
 func sessionNumber(i int) string { return fmt.Sprintf("%0*d", len(randomKey), i) }
 
 // saveSession returns the command that writes a session of 512 bytes.
@@ -90,10 +96,9 @@ func saveSession(number string) []string {
 func (d *shards) fill() [][]int {
 	numbers := make([][]int, len(d.masters))
 	for i, m := range d.masters {
-		shard, err := mesh.ParseInfo(m.admin.MustDo(d.h, "SHARD", "INFO").Text)
-		d.h.must(err)
+		shard := d.slotMap(i)
 		for n := range d.o.scaled(shardSessions) {
-			if shard.State.Serves(slotmap.SlotOf("sess:" + sessionNumber(n))) {
+			if shard.Serves(slotmap.SlotOf("sess:" + sessionNumber(n))) {
 				numbers[i] = append(numbers[i], n)
 			}
 		}
@@ -173,33 +178,40 @@ func (d *shards) measureMove(out io.Writer) {
 	ctx, stop := context.WithCancel(d.h.Context())
 	defer stop()
 	var running sync.WaitGroup
-	longest, errs := make([]time.Duration, writers), make([]error, writers)
+	redirected, longest, errs := make([]time.Duration, writers), make([]time.Duration, writers), make([]error, writers)
 	for w, n := 0, 0; w < writers; n++ {
 		if slotmap.SlotOf("sess:"+sessionNumber(n)) == w*slots/writers {
 			i, clients := w, []*testkit.Client{testkit.MustDial(d.h, d.masters[0].addr), testkit.MustDial(d.h, d.masters[1].addr)}
-			running.Go(func() { longest[i], errs[i] = longestWrite(ctx, clients, saveSession(sessionNumber(n))) })
+			running.Go(func() { redirected[i], longest[i], errs[i] = longestWrite(ctx, clients, saveSession(sessionNumber(n))) })
 			w++
 		}
 	}
 	started := time.Now()
 	d.run("move", slotmap.Range(0, slots-1).String(), d.masters[1].addr)
 	took := time.Since(started)
+	testkit.Eventually(d.h, 10*time.Minute, "the source has removed the keys", func() error {
+		return testkit.Check(d.slotMap(0).Garbage.IsZero(), "still sweeping")
+	})
+	cleanup := time.Since(started) - took
 	stop()
 	running.Wait()
 	d.h.must(errors.Join(errs...))
-	fmt.Fprintf(out, "Moved %d of %d sessions in %.1f s; the longest write took %d ms\n",
-		d.masters[1].admin.MustDo(d.h, "DBSIZE").Int(), d.o.scaled(shardSessions), took.Seconds(), slices.Max(longest).Milliseconds())
+	fmt.Fprintf(out, "Moved %d of %d sessions in %.1f s, plus %.1f s for the cleanup\n",
+		d.masters[1].admin.MustDo(d.h, "DBSIZE").Int(), d.o.scaled(shardSessions), took.Seconds(), cleanup.Seconds())
+	fmt.Fprintf(out, "Longest write: %d ms; longest redirected write: %d ms\n", slices.Max(longest).Milliseconds(), slices.Max(redirected).Milliseconds())
 }
 
-// longestWrite repeats a write until ctx is canceled, switching to the next client after MOVED.
-func longestWrite(ctx context.Context, clients []*testkit.Client, write []string) (longest time.Duration, err error) {
+// longestWrite repeats a write until ctx is canceled, switching to the next client after MOVED. The
+// redirected write includes the pause between release and adoption.
+func longestWrite(ctx context.Context, clients []*testkit.Client, write []string) (redirected, longest time.Duration, err error) {
 	for ; ctx.Err() == nil && err == nil; testkit.Pause(ctx, 10*time.Millisecond) {
 		started := time.Now()
 		if err = send(clients[0], [][]string{write}); err != nil && strings.Contains(err.Error(), "MOVED") && len(clients) > 1 {
 			clients = clients[1:]
 			err = send(clients[0], [][]string{write})
+			redirected = time.Since(started)
 		}
 		longest = max(longest, time.Since(started))
 	}
-	return longest, err
+	return redirected, longest, err
 }

@@ -48,10 +48,8 @@ func (e *encoder) snapshot(ctx context.Context, view *store.Frozen, slots slotma
 		e.reserve(len(record))
 		e.records = append(e.records, record...)
 	}
-	e.err = cmp.Or(e.err, view.Each(0, func(rec store.Record) error {
-		if slots.Contains(slotmap.SlotOf(rec.Key)) {
-			e.change(&store.Change{Kind: store.SetKey, Key: rec.Key, Value: rec.Value, ExpireTime: rec.ExpireTime})
-		}
+	e.err = cmp.Or(e.err, view.EachInSlots(slots, func(rec store.Record) error {
+		e.change(&store.Change{Kind: store.SetKey, Key: rec.Key, Value: rec.Value, ExpireTime: rec.ExpireTime})
 		return cmp.Or(e.err, ctx.Err())
 	}))
 	e.flush()
