@@ -100,8 +100,10 @@ func (o *Overview) Findings() (list []Finding) {
 	var first *Report
 	for _, s := range o.Shards {
 		if s.Err != nil {
-			list = append(list, Finding{Unavailable, fmt.Sprintf("Shard %s is unavailable: %v.", s.ID, s.Err),
-				`Run "holdfast status" on its nodes. If it was restored, replaced by its standby or lost, run "holdfast shard repair".`})
+			list = append(list, Finding{
+				Unavailable, fmt.Sprintf("Shard %s is unavailable: %v.", s.ID, s.Err),
+				`Run "holdfast status" on its nodes. If it was restored, replaced by its standby or lost, run "holdfast shard repair".`,
+			})
 			continue
 		}
 		if !s.Report.State.Removed {
