@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/primacy"
 )
 
 func streamWriteSpecs() []*Spec {
@@ -393,7 +394,7 @@ func xsetid(tx *store.Tx, op xsetidOp) resp.Value {
 		state.EntriesAdded = old.EntriesAdded
 	}
 	// A primary cluster also replicates a zero; see recordState in package collection.
-	if p := tx.Primacy(); !tx.Replicating() || p != nil && p.Peer.Kind.IsRedis() {
+	if p := tx.Primacy(); !tx.Replicating() || p.Replicating() && p.Peer.Kind != primacy.Holdfast {
 		state.MaxDeletedID = cmp.Or(state.MaxDeletedID, old.MaxDeletedID)
 	}
 	switch {
