@@ -155,7 +155,7 @@ func newerSnapshot(t testing.TB, dir string) {
 	}
 	path := slices.Max(found)
 	stream, err := os.ReadFile(path)
-	if err != nil || !bytes.HasPrefix(stream, []byte("HOLDFAST\x03")) {
+	if err != nil || !bytes.HasPrefix(stream, []byte("HOLDFAST\x04")) {
 		t.Fatalf("%s is not in the current snapshot format: %v", path, err)
 	}
 	stream[8]++

@@ -22,7 +22,7 @@ var exceptions = map[string]string{
 
 // exemptions lists the commands that have no case, and why. A container stands for its subcommands.
 var exemptions = []struct{ commands, why string }{
-	{"import raft session standby", "Redis has no such commands."},
+	{"import raft session shard standby", "Redis has no such commands."},
 	{"asking cluster readonly readwrite", "They are available only on the Redis Cluster port, which is disabled by default."},
 	{"discard exec multi", "The comparisons in MULTI already cover transactions."},
 	{
