@@ -69,7 +69,7 @@ ci: lint test race libraries ## run what every change must pass (25 minutes)
 
 # The other packages start no goroutines.
 CONCURRENT := . ./cmd/... ./holdfasttest ./raftfsm ./respserver ./sentinelapi ./store \
-	$(addprefix ./internal/,$(addsuffix /...,config consensus frontend ha migrate node ops redis/lua redis/pubsub security sys))
+	$(addprefix ./internal/,$(addsuffix /...,config consensus frontend ha migrate node ops redis/lua redis/pubsub security sharding sys))
 
 race: install-base ## run the tests of concurrent packages with the race detector
 	CGO_ENABLED=1 $(TEST) -short -race $(CONCURRENT)
