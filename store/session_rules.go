@@ -288,6 +288,9 @@ func (x *sessionRules) evaluate(w *keyWrite) (began bool) {
 			began = found
 		}
 	}
+	if began && x.tx.SlotMap() != nil && session.RackCopyLeavesSlot(e.key()) && x.enforcing() {
+		x.tx.Abort(session.ErrRackSharded)
+	}
 	if found {
 		x.cap(t, e, &s)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -52,6 +53,21 @@ func TestRevocationCoversMigratingSessions(t *testing.T) {
 	id := f[1].slotMap().ID
 	f[1].kill()
 	f[0].expect("SESSION REVOKE web eve", "shard "+id)
+}
+
+// A revocation is final: Rack could copy a session to another shard, which lacks its tombstone, so
+// only a hash tag makes such sessions acceptable.
+func TestRackSessionsMustStayInOneSlot(t *testing.T) {
+	long(t)
+	const refusal, rails = "cannot protect Rack", " OWNER @marshal/warden.user.user.key/0/0 TOMBSTONE 60"
+	id := "2::" + strings.Repeat("a", 64)
+	s := startFleet(t, 1, layout{flags: withPolicy})[0]
+	s.expect("SESSION POLICY SET rails PREFIX rack:"+rails, refusal)
+	s.expect("SESSION POLICY SET rails PREFIX {rack}:"+rails, "OK")
+	s.expect(login(id, "ann"), refusal)
+	s.expect("EXISTS sess:"+id, ":0")
+	s.expect(login(low+id, "ann"), "OK")
+	s.expect("SESSION REVOKE web ann", `"ended" :1`)
 }
 
 // P7: while slots move and masters are killed, a successful revocation leaves no session alive, no

@@ -95,8 +95,8 @@ func setPolicy(tx *store.Tx, p *session.Policy) error {
 	if !tx.HasUsers() { // PutShared would initialize them without the configured password
 		return resp.ErrLoading
 	}
-	if p.MaxPerOwner != 0 && tx.SlotMap() != nil {
-		return resp.ErrShardMaxPerOwner
+	if err := p.CheckShardable(); err != nil && tx.SlotMap() != nil {
+		return err
 	}
 	if err := tx.PutShared(store.PolicyRecord(p)); err != nil {
 		return err

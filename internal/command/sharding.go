@@ -3,7 +3,6 @@ package command
 import (
 	"cmp"
 	"math"
-	"slices"
 	"strconv"
 
 	"github.com/holdfast/holdfast/internal/redis/acl"
@@ -177,8 +176,10 @@ func checkJoinable(r *store.Reader, next *slotmap.State) error {
 	if p := r.Primacy(); p != nil && p.Peer.Kind.IsRedis() {
 		return resp.ErrShardImport
 	}
-	if slices.ContainsFunc(r.System().Policies, func(p *session.Policy) bool { return p.MaxPerOwner != 0 }) {
-		return resp.ErrShardMaxPerOwner
+	for _, p := range r.System().Policies {
+		if err := p.CheckShardable(); err != nil {
+			return err
+		}
 	}
 	return nil
 }

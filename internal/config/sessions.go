@@ -69,8 +69,8 @@ func policyLines(list session.Policies) (lines [][]string) {
 func (c *Config) validatePolicies() error {
 	var errs []error
 	for _, p := range c.SessionPolicies {
-		if c.Sharded && p.MaxPerOwner != 0 {
-			errs = append(errs, fmt.Errorf(`%s %s: MAXPEROWNER cannot be combined with "sharded"`, sessionPolicy, p.Name))
+		if err := p.CheckShardable(); err != nil && c.Sharded {
+			errs = append(errs, fmt.Errorf("%s %s: %w", sessionPolicy, p.Name, err))
 		}
 		if p.DB >= c.Databases {
 			errs = append(errs, fmt.Errorf(`%s %s: DB must be less than "databases" (%d)`, sessionPolicy, p.Name, c.Databases))

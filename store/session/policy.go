@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 	"github.com/holdfast/holdfast/internal/sys/codec"
 	"github.com/holdfast/holdfast/store/ownerpath"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // Limits on policies.
@@ -89,6 +90,18 @@ func (p *Policy) Cap(since, expireTime int64) int64 {
 		return limit
 	}
 	return expireTime
+}
+
+// CheckShardable returns an error if a sharded cluster cannot enforce p, because a rule would
+// relate keys on different shards.
+func (p *Policy) CheckShardable() error {
+	switch {
+	case p.MaxPerOwner != 0:
+		return errors.New("a sharded cluster cannot enforce MAXPEROWNER; remove it from the session policy")
+	case p.looksLikeRack() && !slotmap.HasTag(p.Prefix): // otherwise, every login would fail
+		return ErrRackSharded
+	}
+	return nil
 }
 
 // Option names.

@@ -3,7 +3,11 @@ package session
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
+	"slices"
 	"strings"
+
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // Rack, and therefore Rails, stores a session under "2::" and the SHA-256 digest of its cookie. For
@@ -36,4 +40,19 @@ func RackCopyID(key string) TombstoneID {
 // IsRackCopy reports in constant time whether Rack has derived the name of key from original.
 func IsRackCopy(key, original string) bool {
 	return IsRackKey(original) && strings.HasSuffix(key, string(appendRackDigest(nil, original)))
+}
+
+// ErrRackSharded rejects the sessions for which RackCopyLeavesSlot is true on a sharded cluster. The
+// shard that received a copy would know neither the original's start time nor its tombstone.
+var ErrRackSharded = errors.New("a session policy cannot protect Rack or Rails sessions across shards; " +
+	"remove the policy, or keep the sessions on one shard with a hash tag in their prefix")
+
+// RackCopyLeavesSlot reports whether Rack can copy a key to another hash slot.
+func RackCopyLeavesSlot(key string) bool { return IsRackKey(key) && !slotmap.HasTag(key) }
+
+// looksLikeRack reports whether an owner path is specific to Ruby applications.
+func (s *Scope) looksLikeRack() bool {
+	return slices.ContainsFunc(s.Paths(), func(path string) bool {
+		return strings.Contains(path, "@marshal") || strings.Contains(path, "/warden.")
+	})
 }

@@ -11,20 +11,29 @@ import (
 // Count is the number of hash slots in Redis Cluster.
 const Count = 16384
 
-// SlotOf returns the hash slot of a key or shard channel. If the name has a non-empty hash tag
-// between the first "{" and the next "}", only the tag is hashed
-// (redis.io/docs/reference/cluster-spec).
+// SlotOf returns the hash slot of a key or shard channel. If the name has a hash tag, only the tag
+// is hashed (redis.io/docs/reference/cluster-spec).
 func SlotOf[T string | []byte](name T) int {
-	if open := index(name, '{'); open >= 0 {
-		if size := index(name[open+1:], '}'); size > 0 {
-			name = name[open+1:][:size]
-		}
-	}
+	name = hashed(name)
 	var sum uint16
 	for i := range len(name) {
 		sum = sum<<8 ^ crc16Table[byte(sum>>8)^name[i]]
 	}
 	return int(sum) % Count
+}
+
+// HasTag reports whether a name has a hash tag, which is the non-empty text between the first "{"
+// and the next "}". All names that start with such a name are in the same slot.
+func HasTag(name string) bool { return len(hashed(name)) < len(name) }
+
+// hashed returns the hash tag of a name, or the whole name if it has none.
+func hashed[T string | []byte](name T) T {
+	if open := index(name, '{'); open >= 0 {
+		if size := index(name[open+1:], '}'); size > 0 {
+			return name[open+1:][:size]
+		}
+	}
+	return name
 }
 
 func index[T string | []byte](text T, c byte) int {

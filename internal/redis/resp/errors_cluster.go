@@ -31,16 +31,15 @@ func Moved(slot int, addr string) Error { return Error("MOVED " + strconv.Itoa(s
 const (
 	// ErrSlotMoving is the reply to a command whose slot is not served where the command executes.
 	// The client's node replaces it with MOVED once it knows which shard serves the slot.
-	ErrSlotMoving       = Error("TRYAGAIN Not executed: the hash slot is migrating to another shard")
-	ErrSlotUnserved     = Error("CLUSTERDOWN Hash slot not served")
-	ErrFlushMigrating   = Error("TRYAGAIN Not executed: a shard cannot be flushed while slots are migrating")
-	ErrSpansShards      = Error("ERR SESSION LIST and SESSION REVOKE run on all shards, so they cannot be part of a transaction")
-	ErrUseShardTool     = Error("ERR Holdfast does not support this command. Use 'holdfast shard' to add shards and move slots, and the RAFT and FAILOVER commands to change a shard's nodes")
-	ErrWrongCluster     = Error("ERR the address belongs to another cluster, or the shard has been restored; see 'holdfast shard status'")
-	ErrShardNotEmpty    = Error("ERR the cluster has keys, but a new shard must be empty")
-	ErrShardDatabases   = Error("ERR the cluster has keys outside database 0, which a shard cannot serve; move or delete them first")
-	ErrShardImport      = Error("ERR a shard cannot take part in a live import; finish the import before running 'holdfast shard init'")
-	ErrShardMaxPerOwner = Error("ERR a sharded cluster cannot enforce MAXPEROWNER; remove it from the session policy")
+	ErrSlotMoving     = Error("TRYAGAIN Not executed: the hash slot is migrating to another shard")
+	ErrSlotUnserved   = Error("CLUSTERDOWN Hash slot not served")
+	ErrFlushMigrating = Error("TRYAGAIN Not executed: a shard cannot be flushed while slots are migrating")
+	ErrSpansShards    = Error("ERR SESSION LIST and SESSION REVOKE run on all shards, so they cannot be part of a transaction")
+	ErrUseShardTool   = Error("ERR Holdfast does not support this command. Use 'holdfast shard' to add shards and move slots, and the RAFT and FAILOVER commands to change a shard's nodes")
+	ErrWrongCluster   = Error("ERR the address belongs to another cluster, or the shard has been restored; see 'holdfast shard status'")
+	ErrShardNotEmpty  = Error("ERR the cluster has keys, but a new shard must be empty")
+	ErrShardDatabases = Error("ERR the cluster has keys outside database 0, which a shard cannot serve; move or delete them first")
+	ErrShardImport    = Error("ERR a shard cannot take part in a live import; finish the import before running 'holdfast shard init'")
 )
 
 // ErrShardOffline is the reply to a topology query on a shard that serves no slots. It repeats its
