@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -119,5 +121,33 @@ func TestStatusPageFollowsFailures(t *testing.T) {
 		if !strings.Contains(text, `"source":"network"`) || !strings.Contains(text, `.json"`) {
 			t.Errorf("console error: %s", text)
 		}
+	}
+}
+
+// The page of one shard shows the slots and the condition of all shards.
+func TestStatusPageShowsShards(t *testing.T) {
+	t.Parallel()
+	var nodes []*testkit.Node
+	for range 2 {
+		c := testkit.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--sharded", "yes"}})
+		nodes = append(nodes, c.Nodes[c.WaitMaster(harness.Timeout)])
+	}
+	own, other := nodes[0], nodes[1]
+	p := openStatusPage(t, own)
+	p.waitText("#shards", "Not initialized")
+	for _, args := range [][]string{{"init"}, {"add", other.Addr()}, {"move", "0-999", other.Addr()}} {
+		tool := exec.CommandContext(t.Context(), testkit.Binary(t), slices.Concat([]string{"shard"}, args, []string{"--server", own.Addr()})...)
+		if out, err := tool.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", tool, err, out)
+		}
+	}
+	p.waitText("#verdict.ok", "Healthy")
+	p.waitText("#shards", "this cluster\nAvailable\nSlots\n15,384\nMaster\n"+own.Addr(), "Available\nSlots\n1,000\nMaster\n"+other.Addr())
+
+	other.Kill9()
+	p.waitText("#verdict.critical", "SLOTS NOT SERVED")
+	p.waitText("#shards", "Unavailable\nSlots\n1,000")
+	if errs := p.ConsoleErrors(); len(errs) > 0 {
+		t.Errorf("console errors: %s", errs)
 	}
 }

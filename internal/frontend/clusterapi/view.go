@@ -59,6 +59,16 @@ func (s *Shard) node(id string) *Node {
 // MasterNode returns the master, or nil if it is unknown.
 func (s *Shard) MasterNode() *Node { return s.node(s.Master) }
 
+// NodesUp returns the number of reachable nodes.
+func (s *Shard) NodesUp() (n int) {
+	for i := range s.Nodes {
+		if !s.Nodes[i].Down {
+			n++
+		}
+	}
+	return n
+}
+
 // Fail presents a shard without a master as one whose last master has failed, because clients
 // reject a topology with unassigned slots. If last is not one of the nodes, any node stands in.
 func (s *Shard) Fail(last string) {

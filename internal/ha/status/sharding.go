@@ -4,14 +4,25 @@ import "fmt"
 
 // Sharding describes the deployment that a shard belongs to, as the reporting node sees it.
 type Sharding struct {
-	ID     string `json:"shard"` // "" if the cluster has not joined a deployment
-	Shards int    `json:"shards"`
-	Slots  int    `json:"slots"` // served by this shard
+	ID     string  `json:"shard"`  // "" if the cluster has not joined a deployment
+	Shards []Shard `json:"shards"` // sorted by ID
+	Slots  int     `json:"slots"`  // served by this shard
 	// Offline is set if this shard cannot serve any slot. It then knows nothing about the others,
 	// so Unserved counts only its own slots, or all slots if it has not joined.
 	Offline  bool           `json:"offline"`
 	Unserved int            `json:"unserved-slots"`
 	Problems []ShardProblem `json:"problems,omitempty"` // most urgent first
+}
+
+// Shard describes one shard of the deployment.
+type Shard struct {
+	ID        string    `json:"id"`
+	Condition Condition `json:"condition"`
+	Slots     int       `json:"slots"` // assigned to the shard, even if it is unavailable
+	// The remaining fields are zero while the shard is unavailable.
+	Master  string `json:"master"` // host:port
+	Nodes   int    `json:"nodes"`
+	NodesUp int    `json:"nodes-up"`
 }
 
 // ShardProblem is a problem with any shard of the deployment.

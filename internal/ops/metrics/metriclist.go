@@ -251,7 +251,7 @@ var families = []family{
 		}
 	}},
 
-	shardGauge("holdfast_shard_count", "Number of shards in the deployment.", func(s *status.Sharding) int { return s.Shards }),
+	shardGauge("holdfast_shard_count", "Number of shards in the deployment.", func(s *status.Sharding) int { return len(s.Shards) }),
 	shardGauge("holdfast_shard_slots", "Number of hash slots that this shard serves.", func(s *status.Sharding) int { return s.Slots }),
 	shardGauge("holdfast_shard_unserved_slots", "Number of hash slots that no reachable shard serves.", func(s *status.Sharding) int { return s.Unserved }),
 	{"holdfast_shard_problem", "1 while any shard has the problem: shard-needs-repair, shard-unavailable, slot-migration-stalled or shards-differ.", []string{"problem"}, func(s *sample, send func(float64, ...string)) {

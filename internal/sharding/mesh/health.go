@@ -92,6 +92,7 @@ const (
 // Finding is a problem that makes a deployment unhealthy. Text and Advice are sentences.
 type Finding struct {
 	Kind         FindingKind
+	Shard        string // ID of the affected shard; "" for Unserved
 	Text, Advice string
 }
 
@@ -101,7 +102,7 @@ func (o *Overview) Findings() (list []Finding) {
 	for _, s := range o.Shards {
 		if s.Err != nil {
 			list = append(list, Finding{
-				Unavailable, fmt.Sprintf("Shard %s is unavailable: %v.", s.ID, s.Err),
+				Unavailable, s.ID, fmt.Sprintf("Shard %s is unavailable: %v.", s.ID, s.Err),
 				`Run "holdfast status" on its nodes. If it was restored, replaced by its standby or lost, run "holdfast shard repair".`,
 			})
 			continue
@@ -112,7 +113,7 @@ func (o *Overview) Findings() (list []Finding) {
 		list = append(list, o.check(s.Report, cmp.Or(first, s.Report))...)
 	}
 	if n := o.Unserved().Len(); n > 0 {
-		list = append(list, Finding{Unserved, fmt.Sprintf("%d of %d slots are not served.", n, slotmap.Count), `If there is no other problem, run "holdfast shard repair".`})
+		list = append(list, Finding{Unserved, "", fmt.Sprintf("%d of %d slots are not served.", n, slotmap.Count), `If there is no other problem, run "holdfast shard repair".`})
 	}
 	slices.SortStableFunc(list, func(a, b Finding) int { return cmp.Compare(a.Kind, b.Kind) })
 	return list
@@ -122,7 +123,7 @@ func (o *Overview) Findings() (list []Finding) {
 func (o *Overview) check(r, first *Report) (list []Finding) {
 	s := r.State
 	add := func(kind FindingKind, advice, format string, args ...any) []Finding {
-		return append(list, Finding{kind, fmt.Sprintf(format, args...), advice})
+		return append(list, Finding{kind, s.ID, fmt.Sprintf(format, args...), advice})
 	}
 	switch {
 	case !s.Joined():

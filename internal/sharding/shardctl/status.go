@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"text/tabwriter"
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
 	"github.com/holdfast/holdfast/internal/sharding/mesh"
 	"github.com/holdfast/holdfast/store/slotmap"
 )
@@ -63,8 +61,7 @@ func describeMaster(s *shard) string {
 	if s.err != nil {
 		return "-\t-\t-\t-"
 	}
-	up := slices.DeleteFunc(slices.Clone(s.Nodes), func(n clusterapi.Node) bool { return n.Down })
-	return fmt.Sprintf("%s\t%d of %d\t%d\t%s", s.addr, len(up), len(s.Nodes), s.Status.Keys, humanize.IBytes(uint64(s.Status.Bytes)))
+	return fmt.Sprintf("%s\t%d of %d\t%d\t%s", s.addr, s.NodesUp(), len(s.Nodes), s.Status.Keys, humanize.IBytes(uint64(s.Status.Bytes)))
 }
 
 func describeWork(s *shard) (lines []string) {
@@ -85,7 +82,7 @@ func brokenLinks(d deployment, s *shard) (list []mesh.Finding) {
 	for _, other := range d {
 		if why := s.Status.BrokenLinks[other.id]; why != "" && other.err == nil && !other.State.Suspended {
 			list = append(list, mesh.Finding{
-				Kind: mesh.Unavailable, Text: fmt.Sprintf("Shard %s cannot reach shard %s: %s.", s.id, other.id, why),
+				Kind: mesh.Unavailable, Shard: other.id, Text: fmt.Sprintf("Shard %s cannot reach shard %s: %s.", s.id, other.id, why),
 				Advice: "Check the network, masteruser, masterauth and the TLS certificates.",
 			})
 		}

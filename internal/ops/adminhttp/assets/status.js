@@ -152,6 +152,16 @@ function policyCard(policy) {
       ['Tombstones dropped early', integer(policy.dropped)]));
 }
 
+function shardCard(shard) {
+  const own = shard.id === page.cluster.sharding.shard;
+  return el('article', { className: 'card' },
+    el('header', {}, el('h2', {}, `Shard ${shard.id}`), own && muted('span', 'this cluster'), pill(current(shard.condition))),
+    facts('facts',
+      ['Slots', integer(shard.slots)],
+      ['Master', shard.master],
+      ['Nodes up', shard.nodes && `${shard['nodes-up']} of ${shard.nodes}`]));
+}
+
 function render() {
   renderNotice();
   renderVerdict();
@@ -160,6 +170,7 @@ function render() {
   fill(byId('name'), page.name);
   fill(byId('freshness'), `${failure ? 'Last updated' : 'Live · updated'} ${time(received)}`);
   fill(byId('nodes'), ...c.nodes.map(nodeCard));
+  fill(byId('shards'), ...(c.sharding?.shards ?? []).map(shardCard));
   renderFailovers(c);
   renderBackup(c.nodes.find(node => node.id === c.master));
   renderPeer(c);
