@@ -15,7 +15,6 @@ import (
 
 	"github.com/holdfast/holdfast/internal/migrate/redisfiles"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
-	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -286,17 +285,4 @@ func (w *writer) target(ctx context.Context) (t target, err error) {
 		t.now = seconds * 1000
 	}
 	return t, nil
-}
-
-// retryableCodes are the prefixes of the errors after which a command can be retried.
-var retryableCodes = []string{"READONLY", "INDOUBT", "MASTERDOWN", "LOADING", "CLUSTERDOWN", "TRYAGAIN"}
-
-// isRetryable reports whether a retry, possibly on another node, may succeed.
-func isRetryable(err error) bool {
-	replyErr, ok := errors.AsType[resp.Error](err)
-	if !ok {
-		return true // connection error
-	}
-	code, _, _ := strings.Cut(string(replyErr), " ")
-	return slices.Contains(retryableCodes, code)
 }

@@ -28,10 +28,9 @@ const alertExpired = 45
 
 // withRemedy adds advice to errors with a known cause. Set secure if the connection uses TLS.
 func withRemedy(err error, secure bool) error {
-	replyErr, _ := errors.AsType[resp.Error](err)
 	invalid, _ := errors.AsType[x509.CertificateInvalidError](err)
 	switch {
-	case strings.HasPrefix(string(replyErr), "NOAUTH "), strings.HasPrefix(string(replyErr), "WRONGPASS "):
+	case resp.Code(err) == "NOAUTH", resp.Code(err) == "WRONGPASS":
 		return remedyError{err, "Set the environment variable REDISCLI_AUTH to the password, and pass --user for a non-default user."}
 	case invalid.Cert != nil && invalid.Reason == x509.Expired:
 		return remedyError{err, "Renew the node's certificate; see \"holdfast runbook certificate-expired\". Until then, use --insecure to skip verification."}

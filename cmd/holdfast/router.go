@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -148,7 +147,7 @@ func (r *router) write(ctx context.Context, records []rdb.Record, maxBytes int64
 				continue
 			}
 			err := r.writers[i].write(ctx, part, maxBytes)
-			if isMoved(err) && clock.Mono() < end { // either the slot or the master has moved
+			if resp.Code(err) == "MOVED" && clock.Mono() < end { // either the slot or the master has moved
 				redirected = append(redirected, part...)
 				_, err = r.refresh(ctx, i)
 			}
@@ -174,9 +173,4 @@ func (r *router) split(records []rdb.Record) [][]rdb.Record {
 		}
 	}
 	return parts
-}
-
-func isMoved(err error) bool {
-	reply, _ := errors.AsType[resp.Error](err)
-	return strings.HasPrefix(string(reply), "MOVED ")
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast/holdfast/internal/ops/discover"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 func (p program) sessionCommand() *cobra.Command {
@@ -67,7 +68,7 @@ func (p program) discoverSessions(ctx context.Context, s *server, o discover.Opt
 		keys.ShardOf = shards.shardOf
 	}
 	report, err := discover.Run(ctx, keys, o)
-	if isMoved(err) {
+	if resp.Code(err) == "MOVED" {
 		err = fmt.Errorf("a slot migration or failover interrupted the search; run the command again: %w", err)
 	}
 	return report, err

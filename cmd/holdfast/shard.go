@@ -67,7 +67,7 @@ func (p program) shardApplyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply [flags] COMMAND [ARG ...]",
 		Short: "Change users, policies or functions on all shards",
-		Long: `Execute ACL SETUSER, ACL DELUSER, SESSION POLICY, FUNCTION LOAD REPLACE,
+		Long: `Execute ACL SETUSER, ACL DELUSER, SESSION POLICY SET or DEL, FUNCTION LOAD REPLACE,
 FUNCTION DELETE or FUNCTION FLUSH on every shard. Flags must precede the command.`,
 		Example: "  holdfast shard apply --server 10.0.1.1:6379 ACL DELUSER alice",
 	}

@@ -100,7 +100,7 @@ func (w *writer) retry(ctx context.Context, fn func() error) error {
 				return nil
 			}
 		}
-		if w.close(); ctx.Err() != nil || !isRetryable(err) || clock.Mono() > end {
+		if w.close(); ctx.Err() != nil || resp.IsPermanent(err) || clock.Mono() > end {
 			return cmp.Or(ctx.Err(), err)
 		}
 	}

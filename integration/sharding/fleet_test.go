@@ -175,8 +175,13 @@ func (p tool) wait() (out string, ok bool) {
 
 func (p tool) succeeds() {
 	p.t.Helper()
-	if out, ok := p.wait(); !ok {
-		p.t.Fatalf("the command failed: %s", out)
+	p.prints("")
+}
+
+func (p tool) prints(want string) {
+	p.t.Helper()
+	if out, ok := p.wait(); !ok || !strings.Contains(out, want) {
+		p.t.Fatalf("got %q (success: %t), want a success with %q", out, ok, want)
 	}
 }
 

@@ -1,10 +1,14 @@
 package sharding_test
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // A command with a wrong argument, or for an unsuitable cluster, names the problem. It succeeds
@@ -44,7 +48,10 @@ func TestMistakesAreExplained(t *testing.T) {
 	b.do("ACL DELUSER ann")
 	a.run("shard status").fails("different users")
 	a.move(b).fails("different users")
-	a.run("shard apply ACL DELUSER ann").succeeds()
+	a.run("shard apply ACL DELUSER ann").prints("Shard " + b.slotMap().ID + ": not found")
+	a.run("shard apply SESSION POLICY LIST").fails("must be one of")
+	a.run("shard apply ACL SETUSER ann (+get)").fails("clearselectors")
+	a.run("shard apply ACL SETUSER ann >new <old").fails("separate command")
 	a.run("shard apply SESSION POLICY SET " + policy + " MAXPEROWNER 5").fails("MAXPEROWNER")
 	for _, line := range []string{"shard apply SESSION POLICY SET " + policy, "shard rebalance", "shard remove " + b.addr(), add, "shard rebalance"} {
 		a.run(line).succeeds()
@@ -73,6 +80,71 @@ func TestWrongPasswordsAreExplained(t *testing.T) {
 	f[0].run("shard rebalance").succeeds()
 	f.checkSettled()
 	f.checkData(data)
+
+	// The links are still open, but SESSION REVOKE and migrations could no longer log in.
+	f[0].run("shard apply ACL SETUSER shard resetpass >new").succeeds()
+	f[0].run("shard status").fails("masterauth")
+	for _, s := range f {
+		s.waitStatus("WRONGPASS")
+		s.do("CONFIG SET masterauth new")
+	}
+	f.checkSettled()
+	f[0].do("CONFIG SET masterauth wrong")
+	f[0].waitStatus("WRONGPASS")
+}
+
+func (s *shard) waitStatus(want string) {
+	s.t.Helper()
+	eventually(s.t, "the status reports "+want, func() error {
+		out, _ := startTool(s.t, []string{"status", "--server", s.addr()}).wait()
+		return testkit.Check(strings.Contains(out, want), "%s", out)
+	})
+}
+
+// The procedure in the guide changes the shards' password without failing a revocation. "holdfast
+// shard status" notices a replica that was left out.
+func TestShardPasswordIsRotated(t *testing.T) {
+	long(t)
+	l := replicated(t)
+	l.flags = slices.Concat(l.flags, withPolicy, []string{"--user", "shard on >old +shard", "--masteruser", "shard", "--masterauth", "old"})
+	f := startFleet(t, 2, l)
+	f[0].run("shard rebalance").succeeds()
+	revoke := func() {
+		for _, n := range f.nodes() {
+			dial(t, n).expect("SESSION REVOKE web ann", `"remaining" :0`)
+		}
+	}
+	f[0].run("shard apply ACL SETUSER shard >new").succeeds()
+	revoke()
+	for _, n := range f.nodes() {
+		dial(t, n).expect("CONFIG SET masterauth new", "OK")
+	}
+	revoke()
+	for range 2 {
+		f[0].run("shard apply ACL SETUSER shard <old").succeeds()
+	}
+	revoke()
+	f.checkSettled()
+
+	replica := harness.OtherNodes(f[1].Cluster, f[1].master())[0]
+	dial(t, replica).expect("CONFIG SET masterauth old", "OK")
+	f[0].run("shard status").fails(replica.Addr())
+}
+
+// A value that the target rejects aborts the migration with an error that names its slot. A key
+// whose commands are far larger than the key itself is no obstacle.
+func TestOversizedValueIsReported(t *testing.T) {
+	long(t)
+	f := startFleet(t, 2, layout{flags: []string{"--max-entry-bytes", "1mb", "--proto-max-bulk-len", "1mb"}})
+	hash := high + strings.Repeat("k", harness.MiB/2)
+	for i := range 140 {
+		f[0].do(fmt.Sprintf("HSETEX %s EX %d FIELDS 1 f%d v", hash, 3600+i, i))
+	}
+	f[0].do("RPUSH " + high + " " + strings.Repeat("v", harness.MiB-120))
+	f[0].move(f[1]).fails("in slot 15495: command exceeds max-entry-bytes")
+	f[0].do("DEL " + high)
+	f[0].move(f[1]).succeeds()
+	f[1].expect("HLEN "+hash, ":140")
 }
 
 // A target without enough memory aborts the migration instead of evicting its own keys.

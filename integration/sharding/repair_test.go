@@ -77,6 +77,21 @@ func TestWipedShardServesNothing(t *testing.T) {
 	f.checkData(data)
 }
 
+// P1: a shard that has only lost its quorum cannot be declared lost.
+func TestShardWithoutQuorumIsNotLost(t *testing.T) {
+	long(t)
+	f := fleet{newShard(t, layout{}), newShard(t, layout{nodes: 3})}
+	f.start()
+	f.link()
+	f[0].move(f[1]).succeeds()
+	repair := "shard repair --accept-loss --lost " + f[1].slotMap().ID
+	f[1].Nodes[0].Kill9()
+	f[1].Nodes[1].Kill9()
+	f[0].run(repair).fails("not lost")
+	f[1].kill()
+	f[0].run(repair).succeeds()
+}
+
 // P1: a restored shard serves nothing until a repair, which never prefers its stale keys to current
 // ones, and asks before it serves slots whose keys are stale or missing.
 func TestRestoredShardNeedsRepair(t *testing.T) {

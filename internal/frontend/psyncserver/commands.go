@@ -46,16 +46,13 @@ func newWriter(fieldTTLs bool) *writer {
 }
 
 // Translator returns a function that passes to emit the commands that a standby cluster would
-// receive for a change in database 0. The function returns false if the change is too large to be
-// sent as commands, and must not be called again after that.
-func Translator(emit streamsync.Emit) func(c *store.Change) bool {
+// receive for a change in database 0. The change must not set a key to a whole stream. The commands
+// may be far larger than the change, so emit must not accumulate them.
+func Translator(emit streamsync.Emit) func(c *store.Change) {
 	w := newWriter(true)
 	w.db, w.emit = 0, emit
-	return func(c *store.Change) bool {
-		w.repeated = 0
-		w.change(c)
-		return !w.tooLarge
-	}
+	w.effects.Emit = func(op effects.Op, args [][]byte) { emit(op.String(), args...) }
+	return w.change
 }
 
 // maxAtomic is the size limit, in bytes, for wrapping a group of commands in MULTI/EXEC. It exists

@@ -248,9 +248,8 @@ func (x *exchanger) askNode(ctx context.Context, addr, id string) (*answer, erro
 // isRefusal reports whether err shows that a server is running and may be serving clients, although
 // it does not accept this cluster's password, permissions or certificate.
 func isRefusal(err error) bool {
-	if reply, ok := errors.AsType[resp.Error](err); ok {
+	if code := resp.Code(err); code != "" {
 		// These replies also come from the survivors of a cluster that has lost its majority.
-		code, _, _ := strings.Cut(string(reply), " ")
 		return code != "LOADING" && code != "MASTERDOWN" && code+" " != redirect
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)

@@ -5,7 +5,6 @@ package preflight
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -92,9 +91,8 @@ func (k *checker) do(ctx context.Context, rule string, args ...string) resp.Valu
 
 // classify records the error of a command, unless the source merely does not offer the command.
 func (k *checker) classify(err error, rule string) {
-	rejection, rejected := errors.AsType[resp.Error](err)
-	switch code, _, _ := strings.Cut(string(rejection), " "); {
-	case !rejected:
+	switch code := resp.Code(err); {
+	case code == "":
 		k.err = cmp.Or(k.err, err)
 	case code == "NOPERM":
 		k.denied = append(k.denied, rule)

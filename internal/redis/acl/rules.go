@@ -15,10 +15,12 @@ var (
 		"and does not have any effect. Try 'resetkeys' to start with an empty list of patterns")
 	errAllChannels = errors.New("Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid " + //nolint:staticcheck // Redis's wording
 		"and does not have any effect. Try 'resetchannels' to start with an empty list of channels")
-	errNoPassword = errors.New("The password you are trying to remove from the user does not exist")                                //nolint:staticcheck // Redis's wording
-	errHash       = errors.New("The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters") //nolint:staticcheck // Redis's wording
-	errFirstArg   = errors.New("Allowing first-arg of a subcommand is not supported")                                               //nolint:staticcheck // Redis's wording
+	errHash     = errors.New("The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters") //nolint:staticcheck // Redis's wording
+	errFirstArg = errors.New("Allowing first-arg of a subcommand is not supported")                                               //nolint:staticcheck // Redis's wording
 )
+
+// ErrNoPassword is the reason for rejecting a rule that removes a password that the user lacks.
+var ErrNoPassword = errors.New("The password you are trying to remove from the user does not exist") //nolint:staticcheck // Redis's wording
 
 // RuleError describes an invalid rule. Its text never contains a password.
 type RuleError struct {
@@ -137,7 +139,7 @@ func (u *User) changePassword(rule string) error {
 	case rule[0] == '#':
 		u.nopass = false
 	case at < 0:
-		return errNoPassword
+		return ErrNoPassword
 	default:
 		u.hashes = slices.Delete(u.hashes, at, at+1)
 	}

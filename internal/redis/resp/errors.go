@@ -20,6 +20,19 @@ type Error string
 // Error returns the text without the leading dash.
 func (e Error) Error() string { return string(e) }
 
+// Code returns the error code of the Error in err's tree, or "" if there is none.
+func Code(err error) string {
+	reply, _ := errors.AsType[Error](err)
+	code, _, _ := strings.Cut(string(reply), " ")
+	return code
+}
+
+// IsPermanent reports whether err is an error reply that neither a retry nor a failover would
+// change. It is false for a connection error.
+func IsPermanent(err error) bool {
+	return !slices.Contains([]string{"", "TRYAGAIN", "READONLY", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "INDOUBT"}, Code(err))
+}
+
 // Err converts err to an error reply. It replaces line breaks with spaces and, unless err has type
 // Error, prefixes the text with ERR.
 func Err(err error) Value {

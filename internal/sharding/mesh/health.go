@@ -136,7 +136,7 @@ func (o *Overview) check(r, first *Report) (list []Finding) {
 		return add(NeedsRepair, `Run "holdfast shard repair" again.`, "The last repair has not finished on shard %s.", s.ID)
 	}
 	if o.stalled(&s.Out) {
-		list = add(Stalled, `Run "holdfast shard status" to see the cause.`, "The migration of %d slots from shard %s to shard %s is stalled.", s.Out.Slots.Len(), s.ID, s.Out.Target)
+		list = add(Stalled, `Fix the cause that "holdfast shard status" shows, or run "holdfast shard repair" to abort the migration.`, "The migration of %d slots from shard %s to shard %s is stalled.", s.Out.Slots.Len(), s.ID, s.Out.Target)
 	}
 	if what := r.Digests.Differences(first.Digests); what != "" {
 		list = add(Different, `Make the change on all shards with "holdfast shard apply".`, "Shards %s and %s have different %s.", first.State.ID, s.ID, what)

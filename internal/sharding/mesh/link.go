@@ -86,7 +86,7 @@ func (l *link) tryNodes(ctx context.Context) {
 		if stable := l.status.Load() != before && clock.Mono()-started > linkTimeout; stable || err == nil {
 			tried, failure = map[slotmap.Node]bool{}, nil
 		}
-		if tried[*n] = true; !IsPermanent(failure) {
+		if tried[*n] = true; !resp.IsPermanent(failure) {
 			failure = err
 		}
 	}
@@ -125,14 +125,17 @@ func (l *link) choose(tried map[slotmap.Node]bool) *slotmap.Node {
 	return &nodes[max(replica, up, 0)].Node
 }
 
-// follow polls a node until that fails. It returns nil if a replica has become the better choice.
+// follow polls a node until that fails. It returns nil if a replica has become the better choice,
+// or if the link must log in again to verify that its credentials are still valid.
 func (l *link) follow(ctx context.Context, n *slotmap.Node) error {
-	c, err := l.mesh.server(n).Connect(ctx)
+	login := l.mesh.server(n)
+	c, err := login.Connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	c.SetMaxReply(maxWatchReply)
+	users := "" // the digest in this node's first report
 	for version, hadMaster := "", clock.Mono(); clock.Mono()-hadMaster < heartbeat; {
 		before := l.status.Load()
 		if version, err = l.poll(ctx, c, version); err != nil {
@@ -143,6 +146,10 @@ func (l *link) follow(ctx context.Context, n *slotmap.Node) error {
 			hadMaster = clock.Mono()
 		}
 		if st.master == n.ID && st.hasReplica() && (before.master != n.ID || !before.hasReplica()) {
+			return nil
+		}
+		users = cmp.Or(users, st.report.Digests.Users)
+		if cfg := l.mesh.cfg.Settings.Config(); cfg.MasterUser != login.User || cfg.NodePassword() != login.Password || st.report.Digests.Users != users {
 			return nil
 		}
 	}

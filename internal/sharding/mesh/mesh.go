@@ -8,12 +8,10 @@ package mesh
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -261,11 +259,4 @@ func Addr(n *slotmap.Node, tls bool) string {
 		host = cmp.Or(n.Hostname, host)
 	}
 	return net.JoinHostPort(host, strconv.Itoa(n.ClientPort(tls)))
-}
-
-// IsPermanent reports whether err is a reply that neither a retry nor a failover would change.
-func IsPermanent(err error) bool {
-	reply, ok := errors.AsType[resp.Error](err)
-	code, _, _ := strings.Cut(string(reply), " ")
-	return ok && !slices.Contains([]string{"TRYAGAIN", "READONLY", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "INDOUBT"}, code)
 }

@@ -3,7 +3,7 @@ package migrator
 import (
 	"cmp"
 	"context"
-	"errors"
+	"fmt"
 	"math"
 	"slices"
 
@@ -24,8 +24,9 @@ const (
 type encoder struct {
 	store     *store.Store
 	send      func(records []byte, effects []string) error
-	translate func(c *store.Change) bool
-	err       error // the first error, after which nothing is sent
+	translate func(c *store.Change)
+	key       string // of the change that is being encoded
+	err       error  // the first error, after which nothing is sent
 
 	// The pending step.
 	records []byte
@@ -67,12 +68,10 @@ func (e *encoder) changes(j *journal) error {
 }
 
 func (e *encoder) change(c *store.Change) {
-	if c.Kind == store.SetKey && e.valueInParts([]byte(c.Key), c.Value) {
+	if e.key = c.Key; c.Kind == store.SetKey && e.valueInParts([]byte(c.Key), c.Value) {
 		c.Kind, c.OldExpireTime = store.EditedKey, 0
 	}
-	if !e.translate(c) {
-		e.err = cmp.Or(e.err, errors.New("a write is too large to be sent as commands"))
-	}
+	e.translate(c)
 	if e.records = store.AppendSessionRecords(e.records, e.store, c.Key); c.Kind == store.MovedKey {
 		e.records = store.AppendSessionRecords(e.records, e.store, c.Text)
 	}
@@ -104,8 +103,14 @@ func (e *encoder) command(name string, args ...[]byte) {
 	for _, arg := range args {
 		size += len(arg)
 	}
-	e.reserve(size)
-	e.effects, e.size = command.AppendStaged(e.effects, name, args), e.size+size
+	if e.reserve(size); e.err != nil {
+		return
+	}
+	if e.effects, e.size = command.AppendStaged(e.effects, name, args), e.size+size; size > stepBytes {
+		if e.flush(); e.err != nil { // the target's max-entry-bytes may be too low
+			e.err = fmt.Errorf("cannot copy a value of %d bytes in slot %d: %w", size, slotmap.SlotOf(e.key), e.err)
+		}
+	}
 }
 
 // reserve sends the pending step if it has no room for the given number of bytes.

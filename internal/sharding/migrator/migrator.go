@@ -82,13 +82,13 @@ func (m *Migrator) migrate(ctx context.Context, id uint64) {
 		if err == nil || ctx.Err() != nil || m.current() != id {
 			return
 		}
-		if reason := fmt.Sprintf("%.500s", strings.ToValidUTF8(strings.TrimPrefix(err.Error(), "ERR "), "?")); reason != last {
+		if reason := fmt.Sprintf("%.500s", strings.ToValidUTF8(strings.Replace(err.Error(), "ERR ", "", 1), "?")); reason != last {
 			last = reason
 			m.Mesh.SetProblem(reason)
 			m.Log.Warn("slot migration interrupted", "err", reason)
 		}
 		firstFailure = cmp.Or(firstFailure, clock.Mono())
-		if !m.Store.SlotMap().Out.Released && (mesh.IsPermanent(err) || delay == maxRetryDelay && clock.Mono()-firstFailure > giveUpAfter) {
+		if !m.Store.SlotMap().Out.Released && (resp.IsPermanent(err) || delay == maxRetryDelay && clock.Mono()-firstFailure > giveUpAfter) {
 			_ = m.Mesh.Commit(ctx, slotmap.Abort{ID: id, Reason: last}) // otherwise, the next failure retries
 		}
 		clock.Sleep(ctx, delay)

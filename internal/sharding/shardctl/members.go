@@ -6,10 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
-	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sharding/mesh"
 	"github.com/holdfast/holdfast/store/slotmap"
 )
@@ -144,58 +141,35 @@ func (t *Tool) Remove(ctx context.Context, name string) error {
 	return nil
 }
 
-// appliable lists the commands that Apply accepts. All of them change replicated state other than
-// keys, and can be repeated.
-var appliable = []string{"ACL SETUSER", "ACL DELUSER", "SESSION POLICY", "FUNCTION LOAD REPLACE", "FUNCTION DELETE", "FUNCTION FLUSH"}
-
-// CheckApply returns an error unless args is a command that changes users, session policies or
-// functions.
-func CheckApply(args []string) error {
-	line := strings.ToUpper(strings.Join(args, " ")) + " "
-	if !slices.ContainsFunc(appliable, func(name string) bool { return strings.HasPrefix(line, name+" ") }) {
-		return fmt.Errorf("the command must be one of %s", strings.Join(appliable, ", "))
-	}
-	return nil
-}
-
-// Apply executes a command that CheckApply accepts on every available shard. It returns an error
-// unless the command has succeeded on all shards.
-func (t *Tool) Apply(ctx context.Context, args []string) error {
-	return t.onEachShard(ctx, func(s *shard) error {
-		_, err := t.do(ctx, s.addr, args...)
-		if errors.Is(err, resp.ErrNoLibrary) { // deleted by an earlier run
-			return nil
-		}
-		return err
-	})
-}
-
 // Cancel aborts the migrations whose slots have not been released, and stops the commands that
 // started them.
 func (t *Tool) Cancel(ctx context.Context) error {
-	return t.onEachShard(ctx, func(s *shard) error {
+	return t.onEachShard(ctx, func(s *shard) (string, error) {
 		err := t.change(ctx, s, slotmap.Cancel{})
-		if n := s.State.Released().Len(); err == nil && n > 0 {
-			t.printf("Shard %s has already released %d slots, so their migration will complete.", s.id, n)
+		if n := s.State.Released().Len(); n > 0 {
+			return fmt.Sprintf(`%d slots have already been released, so their migration continues. If it is stalled, run "holdfast shard repair".`, n), err
 		}
-		return err
+		return "OK", err
 	})
 }
 
-func (t *Tool) onEachShard(ctx context.Context, fn func(s *shard) error) error {
+// onEachShard calls fn for every available member, and prints the results. It returns an error
+// unless fn has succeeded for all members.
+func (t *Tool) onEachShard(ctx context.Context, fn func(s *shard) (result string, err error)) error {
 	d, err := t.survey(ctx, requestTimeout)
 	if err != nil {
 		return err
 	}
 	var failures []error
 	for _, s := range d.members() {
-		if err = s.err; err == nil {
-			err = fn(s)
+		result, err := "", s.err
+		if err == nil {
+			result, err = fn(s)
 		}
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w", s, err))
 		} else {
-			t.printf("Shard %s: OK", s.id)
+			t.printf("Shard %s: %s", s.id, result)
 		}
 	}
 	if len(failures) > 0 {

@@ -105,6 +105,8 @@ func (t *Tool) findSurvivors(ctx context.Context, o *RepairOptions) (deployment,
 			return nil, fmt.Errorf(`%s is running at %s, so it is not lost; use "holdfast shard remove", or stop its nodes`, s, s.addr)
 		case s.err == nil:
 			d = append(d, s)
+		case s.Info != nil:
+			return nil, fmt.Errorf(`%s is unavailable: %w. One of its nodes is still running, so it is not lost; run "holdfast status" on that node`, s, s.err)
 		case !lost:
 			return nil, fmt.Errorf("%s is unavailable: %w. If it now runs elsewhere, pass the address of one of its nodes. If its data is gone, add --lost %s", s, s.err, s.id)
 		}

@@ -87,7 +87,7 @@ func (t *Tool) info(ctx context.Context, addr string) (*mesh.Info, error) {
 func retry(ctx context.Context, limit time.Duration, fn func() error) error {
 	for deadline := clock.Mono() + limit; ; {
 		err := fn()
-		if err == nil || mesh.IsPermanent(err) || clock.Mono() >= deadline || !clock.Sleep(ctx, retryInterval) {
+		if err == nil || resp.IsPermanent(err) || clock.Mono() >= deadline || !clock.Sleep(ctx, retryInterval) {
 			return err
 		}
 	}

@@ -21,22 +21,23 @@ func (t *Tool) Status(ctx context.Context) (healthy bool, err error) {
 		return false, err
 	}
 	var o mesh.Overview
-	var details []string
-	var links []mesh.Finding
+	var problems, links, details []string
 	for _, s := range d {
 		status := mesh.ShardStatus{ID: s.id, Err: s.err}
 		if s.Info != nil {
 			status.Report, o.Now = &s.Report, cmp.Or(o.Now, s.Status.Now)
-			details, links = append(details, describeWork(s)...), append(links, brokenLinks(d, s)...)
+			details, links = append(details, describeWork(s)...), append(links, t.checkLinks(ctx, d, s)...)
 		}
 		o.Shards = append(o.Shards, status)
 	}
-	findings := append(o.Findings(), links...)
-	if len(findings) == 0 {
+	for _, f := range o.Findings() {
+		problems = append(problems, f.Text+" "+f.Advice)
+	}
+	if problems = append(problems, links...); len(problems) == 0 {
 		t.printf("Healthy: all %d slots are served.", slotmap.Count)
 	}
-	for _, f := range findings {
-		t.printf("%s", strings.TrimSpace("Problem: "+f.Text+" "+adviceOf(f)))
+	for _, text := range problems {
+		t.printf("Problem: %s", text)
 	}
 	w, table := tabwriter.NewWriter(t.Out, 0, 0, 2, ' ', 0), o.Table()
 	fmt.Fprintln(w, "\nSHARD\tMASTER\tNODES UP\tKEYS\tMEMORY\tSLOTS\tRANGES")
@@ -46,15 +47,7 @@ func (t *Tool) Status(ctx context.Context) (healthy bool, err error) {
 	if len(details) > 0 {
 		fmt.Fprintf(w, "\n%s\n", strings.Join(details, "\n"))
 	}
-	return len(findings) == 0, w.Flush()
-}
-
-// adviceOf omits the advice to run this very command.
-func adviceOf(f mesh.Finding) string {
-	if f.Kind == mesh.Stalled {
-		return ""
-	}
-	return f.Advice
+	return len(problems) == 0, w.Flush()
 }
 
 func describeMaster(s *shard) string {
@@ -77,15 +70,18 @@ func describeWork(s *shard) (lines []string) {
 	return lines
 }
 
-// brokenLinks reports the shards that this tool can reach, but s cannot.
-func brokenLinks(d deployment, s *shard) (list []mesh.Finding) {
+// checkLinks reports the shards that this tool can reach but the master of s cannot, and a node of
+// s whose credentials are rejected.
+func (t *Tool) checkLinks(ctx context.Context, d deployment, s *shard) (problems []string) {
 	for _, other := range d {
 		if why := s.Status.BrokenLinks[other.id]; why != "" && other.err == nil && !other.State.Suspended {
-			list = append(list, mesh.Finding{
-				Kind: mesh.Unavailable, Shard: other.id, Text: fmt.Sprintf("Shard %s cannot reach shard %s: %s.", s.id, other.id, why),
-				Advice: "Check the network, masteruser, masterauth and the TLS certificates.",
-			})
+			problems = append(problems, fmt.Sprintf("Shard %s cannot reach shard %s: %s. Check the network, masteruser, masterauth and the TLS certificates.", s.id, other.id, why))
 		}
 	}
-	return list
+	if s.err == nil && len(problems) == 0 {
+		if err := t.probe(ctx, s, s); err != nil {
+			problems = append(problems, fmt.Sprintf("A node of shard %s cannot reach its master: %v.", s.id, strings.Replace(err.Error(), "ERR ", "", 1)))
+		}
+	}
+	return problems
 }
