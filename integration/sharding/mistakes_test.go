@@ -102,7 +102,7 @@ func (s *shard) waitStatus(want string) {
 }
 
 // The procedure in the guide changes the shards' password without failing a revocation. "holdfast
-// shard status" notices a replica that was left out.
+// shard status" reports a replica that still has the old password, or is down.
 func TestShardPasswordIsRotated(t *testing.T) {
 	long(t)
 	l := replicated(t)
@@ -129,10 +129,15 @@ func TestShardPasswordIsRotated(t *testing.T) {
 	replica := harness.OtherNodes(f[1].Cluster, f[1].master())[0]
 	dial(t, replica).expect("CONFIG SET masterauth old", "OK")
 	f[0].run("shard status").fails(replica.Addr())
+	replica.Kill9()
+	eventually(t, "the replica is reported as down", func() error {
+		out, ok := f[0].run("shard status").wait()
+		return testkit.Check(!ok && strings.Contains(out, "1 of 3 nodes down"), "%s", out)
+	})
 }
 
 // A value that the target rejects aborts the migration with an error that names its slot. A key
-// whose commands are far larger than the key itself is no obstacle.
+// that expands to commands far larger than its stored size still migrates.
 func TestOversizedValueIsReported(t *testing.T) {
 	long(t)
 	f := startFleet(t, 2, layout{flags: []string{"--max-entry-bytes", "1mb", "--proto-max-bulk-len", "1mb"}})

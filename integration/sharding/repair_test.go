@@ -77,7 +77,7 @@ func TestWipedShardServesNothing(t *testing.T) {
 	f.checkData(data)
 }
 
-// P1: a shard that has only lost its quorum cannot be declared lost.
+// P1: a shard that has lost its quorum but still has a running node cannot be declared lost.
 func TestShardWithoutQuorumIsNotLost(t *testing.T) {
 	long(t)
 	f := fleet{newShard(t, layout{}), newShard(t, layout{nodes: 3})}

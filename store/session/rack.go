@@ -42,8 +42,8 @@ func IsRackCopy(key, original string) bool {
 	return IsRackKey(original) && strings.HasSuffix(key, string(appendRackDigest(nil, original)))
 }
 
-// ErrRackSharded rejects the sessions for which RackCopyLeavesSlot is true on a sharded cluster. The
-// shard that received a copy would know neither the original's start time nor its tombstone.
+// ErrRackSharded is a sharded cluster's error for a session that Rack could copy to another slot.
+// The shard that received the copy would know neither the original's start time nor its tombstone.
 var ErrRackSharded = errors.New("a session policy cannot protect Rack or Rails sessions across shards; " +
 	"remove the policy, or keep the sessions on one shard with a hash tag in their prefix")
 

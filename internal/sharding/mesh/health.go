@@ -136,7 +136,9 @@ func (o *Overview) check(r, first *Report) (list []Finding) {
 		return add(NeedsRepair, `Run "holdfast shard repair" again.`, "The last repair has not finished on shard %s.", s.ID)
 	}
 	if o.stalled(&s.Out) {
-		list = add(Stalled, `Fix the cause that "holdfast shard status" shows, or run "holdfast shard repair" to abort the migration.`, "The migration of %d slots from shard %s to shard %s is stalled.", s.Out.Slots.Len(), s.ID, s.Out.Target)
+		list = add(Stalled, `Fix the cause of the last failed attempt, which "holdfast shard status" shows. `+
+			`To abort, run "holdfast shard cancel", or "holdfast shard repair" if the slots have been released.`,
+			"The migration of %d slots from shard %s to shard %s is stalled.", s.Out.Slots.Len(), s.ID, s.Out.Target)
 	}
 	if what := r.Digests.Differences(first.Digests); what != "" {
 		list = add(Different, `Make the change on all shards with "holdfast shard apply".`, "Shards %s and %s have different %s.", first.State.ID, s.ID, what)

@@ -38,9 +38,9 @@ func checkRules(rules []string) error {
 		case strings.EqualFold(rule, "reset"), strings.EqualFold(rule, "clearselectors"):
 			cleared = true
 		case strings.HasPrefix(rule, "(") && !cleared:
-			return errors.New(`a retry would add a selector twice; start with "clearselectors", and list all of the user's selectors`)
+			return errors.New(`adding a selector is not idempotent; put "clearselectors" first, and list all of the user's selectors`)
 		case (strings.HasPrefix(rule, "<") || strings.HasPrefix(rule, "!")) && len(rules) > 1:
-			return errors.New("remove a password in a separate command, because the other rules would be skipped on a shard that lacks the password")
+			return errors.New("remove a password in a separate command, because a shard that lacks the password would reject the other rules too")
 		}
 	}
 	return nil

@@ -106,7 +106,8 @@ func (t *Tool) findSurvivors(ctx context.Context, o *RepairOptions) (deployment,
 		case s.err == nil:
 			d = append(d, s)
 		case s.Info != nil:
-			return nil, fmt.Errorf(`%s is unavailable: %w. One of its nodes is still running, so it is not lost; run "holdfast status" on that node`, s, s.err)
+			return nil, fmt.Errorf(`%s is unavailable: %w. A node is still running, so the shard is not lost; run "holdfast status" on that node. `+
+				"If the shard now runs elsewhere, pass one of its new addresses. To declare it lost, stop all of its nodes first", s, s.err)
 		case !lost:
 			return nil, fmt.Errorf("%s is unavailable: %w. If it now runs elsewhere, pass the address of one of its nodes. If its data is gone, add --lost %s", s, s.err, s.id)
 		}

@@ -21,19 +21,19 @@ func (t *Tool) Status(ctx context.Context) (healthy bool, err error) {
 		return false, err
 	}
 	var o mesh.Overview
-	var problems, links, details []string
+	var problems, nodeProblems, details []string
 	for _, s := range d {
 		status := mesh.ShardStatus{ID: s.id, Err: s.err}
 		if s.Info != nil {
 			status.Report, o.Now = &s.Report, cmp.Or(o.Now, s.Status.Now)
-			details, links = append(details, describeWork(s)...), append(links, t.checkLinks(ctx, d, s)...)
+			details, nodeProblems = append(details, describeWork(s)...), append(nodeProblems, t.checkNodes(ctx, d, s)...)
 		}
 		o.Shards = append(o.Shards, status)
 	}
 	for _, f := range o.Findings() {
 		problems = append(problems, f.Text+" "+f.Advice)
 	}
-	if problems = append(problems, links...); len(problems) == 0 {
+	if problems = append(problems, nodeProblems...); len(problems) == 0 {
 		t.printf("Healthy: all %d slots are served.", slotmap.Count)
 	}
 	for _, text := range problems {
@@ -70,9 +70,9 @@ func describeWork(s *shard) (lines []string) {
 	return lines
 }
 
-// checkLinks reports the shards that this tool can reach but the master of s cannot, and a node of
-// s whose credentials are rejected.
-func (t *Tool) checkLinks(ctx context.Context, d deployment, s *shard) (problems []string) {
+// checkNodes reports the shards that this tool can reach but the master of s cannot, the first node
+// of s that cannot log in to that master, and whether any nodes of s are down.
+func (t *Tool) checkNodes(ctx context.Context, d deployment, s *shard) (problems []string) {
 	for _, other := range d {
 		if why := s.Status.BrokenLinks[other.id]; why != "" && other.err == nil && !other.State.Suspended {
 			problems = append(problems, fmt.Sprintf("Shard %s cannot reach shard %s: %s. Check the network, masteruser, masterauth and the TLS certificates.", s.id, other.id, why))
@@ -80,8 +80,11 @@ func (t *Tool) checkLinks(ctx context.Context, d deployment, s *shard) (problems
 	}
 	if s.err == nil && len(problems) == 0 {
 		if err := t.probe(ctx, s, s); err != nil {
-			problems = append(problems, fmt.Sprintf("A node of shard %s cannot reach its master: %v.", s.id, strings.Replace(err.Error(), "ERR ", "", 1)))
+			problems = append(problems, fmt.Sprintf("Shard %s failed the login check: %v.", s.id, strings.Replace(err.Error(), "ERR ", "", 1)))
 		}
+	}
+	if down := len(s.Nodes) - s.NodesUp(); s.err == nil && down > 0 {
+		problems = append(problems, fmt.Sprintf(`Shard %s has %d of %d nodes down. Run "holdfast status --server %s".`, s.id, down, len(s.Nodes), s.addr))
 	}
 	return problems
 }
