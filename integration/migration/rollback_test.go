@@ -234,6 +234,25 @@ func TestRollbackSurvivesKillAtEachStep(t *testing.T) {
 	})
 }
 
+// P1: a rollback waits for the append-only file that Redis rewrites after a full sync. Until then,
+// a crash would take Redis back to the data from before the cutover.
+func TestRollbackWaitsForAppendOnlyFile(t *testing.T) {
+	t.Parallel()
+	testkit.SkipIfShort(t)
+	redis, h := startRedisSource(t, 1, nil), startImportTarget(t, 1)
+	h.follow(redis.flags()...)
+	h.runCleanly("cutover")
+	h.do("SET", "key", "after the cutover")
+	redis.do("CONFIG", "SET", "rdb-key-save-delay", "2000000") // µs
+	h.runCleanly("rollback")
+	redis.Machines[0].Kill()
+	redis.Machines[0].Start()
+	waitWritable(t, redis.addr())
+	if got := redis.do("GET", "key"); string(got.Text) != "after the cutover" {
+		t.Errorf("got %s after the restart", got)
+	}
+}
+
 // P1, P8: if a replica and a Sentinel are down, a rollback still returns the applications to Redis.
 // The cluster reports what is left, and its next master completes it when the machine returns.
 func TestRollbackCompletesWhenMachineReturns(t *testing.T) {

@@ -295,7 +295,10 @@ func (r *redisContact) reverse(ctx context.Context, s *primacy.State) error {
 	if err := r.replicateFromSelf(ctx, r.held[0].Client); err != nil {
 		return err
 	}
-	if err := r.awaitReplica(ctx, r.held[0]); err != nil || !s.HoldsEpoch {
+	if err := r.awaitReplica(ctx, r.held[0]); err != nil {
+		return err
+	}
+	if err := awaitAOF(ctx, r.held[0]); err != nil || !s.HoldsEpoch {
 		return err
 	}
 	for _, h := range r.held[1:] {
@@ -340,6 +343,27 @@ func (r *redisContact) awaitReplica(ctx context.Context, h heldServer) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// awaitAOF waits until a server is not rewriting its append-only file. After a full sync, the file
+// holds the data from before the sync until that rewrite has finished.
+func awaitAOF(ctx context.Context, h heldServer) error {
+	for {
+		switch info, err := h.Info(ctx, "persistence"); {
+		case err != nil:
+			return fmt.Errorf("%s: %w", h.addr, err)
+		case info["aof_enabled"] != "1":
+			return nil
+		case info["aof_rewrite_in_progress"] == "1":
+		case info["aof_last_bgrewrite_status"] == "err":
+			return fmt.Errorf("the Redis server at %s failed to rewrite its append-only file; check its log, and run BGREWRITEAOF", h.addr)
+		case info["aof_rewrite_scheduled"] != "1":
+			return nil
+		}
+		if !clock.Sleep(ctx, reversePoll) {
+			return ctx.Err()
+		}
+	}
 }
 
 // detach makes the master stop replicating. Writes stay paused until unfence has saved the server's
