@@ -12,8 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store/primacy"
 )
 
-// absentPeer is a cluster that never responds, so the primacy state changes only if a test sets
-// it.
+// absentPeer is a cluster that never responds, so the phase changes only if a test sets it.
 var absentPeer = primacy.Peer{Kind: primacy.Holdfast, ID: "peer", Addr: "127.0.0.1:1", Nodes: "127.0.0.1:1"}
 
 // setPhase commits a primacy state with the given phase, and waits until all nodes have applied
@@ -22,16 +21,18 @@ func setPhase(tb testing.TB, all []*member, phase primacy.Phase) {
 	tb.Helper()
 	n := waitMaster(tb, all...).node
 	next := primacy.State{Phase: phase, Epoch: 1, HoldsEpoch: phase == primacy.Primary, Confirmed: true, Reason: "of a test", Peer: absentPeer}
-	if current := n.state.Primacy(); current != nil {
-		next.Version = current.Version
-	}
-	args := command.PrimacySet(&next, &store.Import{Copying: phase == primacy.Syncing})
-	b := command.NewBatch()
-	b.Requests = append(b.Requests, command.Request{Call: command.Call{Spec: n.table.ByName(string(args[0])), Args: args}})
-	n.proposer.Submit(b)
-	if <-b.Done(); b.Requests[0].Reply.IsError() {
-		tb.Fatalf("set phase %v: %s", phase, b.Requests[0].Reply.Bytes())
-	}
+	// The importer may increment the version between the read and the conditional write.
+	testkit.Eventually(tb, soon, fmt.Sprintf("phase %v is committed", phase), func() error {
+		if current := n.state.Primacy(); current != nil {
+			next.Version = current.Version
+		}
+		args := command.PrimacySet(&next, &store.Import{Copying: phase == primacy.Syncing})
+		b := command.NewBatch()
+		b.Requests = append(b.Requests, command.Request{Call: command.Call{Spec: n.table.ByName(string(args[0])), Args: args}})
+		n.proposer.Submit(b)
+		<-b.Done()
+		return testkit.Check(!b.Requests[0].Reply.IsError(), "%s", b.Requests[0].Reply.Bytes())
+	})
 	// Also wait for a later entry, by which time the nodes have reacted to the change.
 	waitMaster(tb, all...).dial().MustDo(tb, "PUBLISH", "unused", "")
 	index := n.fsm.Applied()
