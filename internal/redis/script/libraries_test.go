@@ -24,9 +24,13 @@ local function text(v, depth)
   if kind == 'string' then return '"' .. v .. '"' end
   if kind ~= 'table' then return kind == 'boolean' and tostring(v) or kind end
   if depth > 4 then return '{..}' end
-  local s = '{'
-  for k, e in pairs(v) do s = s .. text(k, depth + 1) .. '=' .. text(e, depth + 1) .. ' ' end
-  return s .. '}'
+  local fields, byAddress = {}, false
+  for k, e in pairs(v) do
+    fields[#fields + 1] = text(k, depth + 1) .. '=' .. text(e, depth + 1) .. ' '
+    byAddress = byAddress or type(k) == 'table'
+  end
+  if byAddress then table.sort(fields) end -- in Redis, the order depends on the keys' addresses
+  return '{' .. table.concat(fields) .. '}'
 end
 local function texts(...)
   local s = ''
