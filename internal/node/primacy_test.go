@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/ha/status"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/primacy"
@@ -31,7 +32,11 @@ func setPhase(tb testing.TB, all []*member, phase primacy.Phase) {
 		b.Requests = append(b.Requests, command.Request{Call: command.Call{Spec: n.table.ByName(string(args[0])), Args: args}})
 		n.proposer.Submit(b)
 		<-b.Done()
-		return testkit.Check(!b.Requests[0].Reply.IsError(), "%s", b.Requests[0].Reply.Bytes())
+		reply := b.Requests[0].Reply
+		if reply.IsError() && resp.Error(reply.Bytes()) != resp.ErrImportChanged {
+			tb.Fatalf("set phase %v: %s", phase, reply.Bytes())
+		}
+		return testkit.Check(!reply.IsError(), "%s", reply.Bytes())
 	})
 	// Also wait for a later entry, by which time the nodes have reacted to the change.
 	waitMaster(tb, all...).dial().MustDo(tb, "PUBLISH", "unused", "")
