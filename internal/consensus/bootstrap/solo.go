@@ -32,7 +32,7 @@ type soloState struct {
 	open     bool          // other nodes can connect to this node
 	waited   time.Duration // how long this node has been listening for notices
 	minWait  time.Duration // how long a connected member may take to send a notice
-	empty    int           // this node and the empty nodes that want to join it
+	empty    int           // this node and the empty nodes that want to join it as voters
 	size     int           // Config.Size
 }
 
@@ -107,13 +107,10 @@ func (f *Bootstrapper) stepJoin(ctx context.Context) error {
 	case datadir.BaseID(target.Cluster) == datadir.BaseID(c.cluster):
 		addrs = append(slices.Clip(addrs), c.addrs()...)
 	}
-	switch {
-	// A node that is waiting to bootstrap would count this one as a voter with an empty disk.
-	case f.cfg.ReadReplica && err == nil && target.Cluster == "" && f.lastNotice.Load() == nil:
-		err = errors.New("the voters have not bootstrapped a cluster yet")
-	case len(addrs) > 0:
+	if len(addrs) > 0 {
 		return f.join(ctx, addrs, target.Wait)
-	case err == nil:
+	}
+	if err == nil {
 		err = errors.New("no cluster found")
 	}
 	f.setJoining("waiting: " + err.Error())

@@ -52,6 +52,7 @@ type Hello struct {
 	Addr            string // the sender's advertised address
 	ElectionTimeout time.Duration
 	Instance        [16]byte // random; distinguishes processes with the same node ID
+	ReadReplica     bool     // the sender never becomes a voter
 	nonce           [nonceSize]byte
 	Gossip          []byte // opaque application state
 
@@ -67,6 +68,11 @@ func (h *Hello) encode() []byte {
 	// Config validation ensures that the timeout fits in 32 bits.
 	b = binary.BigEndian.AppendUint32(b, uint32(h.ElectionTimeout.Milliseconds()))
 	b = append(b, h.Instance[:]...)
+	var readReplica byte
+	if h.ReadReplica {
+		readReplica = 1
+	}
+	b = append(b, readReplica)
 	b = append(b, h.nonce[:]...)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(h.Gossip))) // bounded by MaxFrame
 	return append(b, h.Gossip...)
@@ -85,9 +91,11 @@ func parseHello(b []byte) (Hello, error) {
 	h := Hello{Kind: f.Str(), From: f.Str(), To: f.Str(), Cluster: f.Str(), Addr: f.Str()}
 	h.ElectionTimeout = time.Duration(f.Uint32()) * time.Millisecond
 	copy(h.Instance[:], f.take(len(h.Instance)))
+	readReplica := f.Byte()
+	h.ReadReplica = readReplica == 1
 	copy(h.nonce[:], f.take(len(h.nonce)))
 	h.Gossip = append(h.Gossip, f.take(min(int(f.Uint16()), MaxFrame))...)
-	if !f.Done() || len(h.Kind) > maxKind || !ValidID(h.From) || !ValidID(h.To) || len(h.Cluster) > MaxClusterID {
+	if !f.Done() || readReplica > 1 || len(h.Kind) > maxKind || !ValidID(h.From) || !ValidID(h.To) || len(h.Cluster) > MaxClusterID {
 		return Hello{}, ErrMalformed
 	}
 	return h, nil

@@ -121,31 +121,37 @@ func (n *Network) DialFailed(p *roster.Peer, addr string, err error) {
 	}
 }
 
-// applicants tracks the empty nodes that have asked to join this node while it was empty too. It is
-// safe for concurrent use.
+// applicants tracks the prospective voters that have asked to join this node while both were empty.
+// It is safe for concurrent use.
 type applicants struct {
+	maxAge time.Duration // how long a request is remembered
+
 	mu   sync.Mutex
 	seen map[string]time.Duration // time of each node's last request (clock.Mono)
 }
 
-// count records a request from the node with the given ID, unless it is "", and returns the number
-// of nodes that have sent one within maxAge.
-func (a *applicants) count(id string, maxAge time.Duration) int {
-	now := clock.Mono()
+func (a *applicants) record(id string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	maps.DeleteFunc(a.seen, func(_ string, at time.Duration) bool { return now-at >= maxAge })
-	if id != "" {
-		a.seen[id] = now
-	}
+	a.expire()
+	a.seen[id] = clock.Mono()
+}
+
+func (a *applicants) count() int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.expire()
 	return len(a.seen)
 }
 
-// Applicants returns the number of empty nodes that have recently asked to join this node while
-// this node was empty too.
-func (n *Network) Applicants() int {
-	return n.applicants.count("", gracePeriod(n.host.ElectionTimeout))
+func (a *applicants) expire() {
+	now := clock.Mono()
+	maps.DeleteFunc(a.seen, func(_ string, at time.Duration) bool { return now-at >= a.maxAge })
 }
+
+// Applicants returns the number of empty nodes, other than read replicas, that have recently asked
+// to join this node while this node was empty too.
+func (n *Network) Applicants() int { return n.applicants.count() }
 
 // MaybeRemoved reports whether a peer has rejected this node as unknown since the last call.
 func (n *Network) MaybeRemoved() bool { return n.maybeRemoved.Swap(false) }

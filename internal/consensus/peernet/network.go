@@ -39,6 +39,7 @@ type Config struct {
 	Dial        func(ctx context.Context, network, addr string) (net.Conn, error)
 	TLS         peerconn.TLS
 	Gossip      Gossip
+	ReadReplica bool   // this node never becomes a voter
 	AddrLearned func() // called when this node learns its address from a connection
 	// PeerConnected is called with a peer's advertised address and the source of its connection.
 	PeerConnected func(advertised string, from net.Addr)
@@ -65,7 +66,7 @@ var _ peerconn.Node = (*Network)(nil)
 // New returns a Network that is not listening yet.
 func New(h *host.Host, store *datadir.Dir, r *roster.Roster, cfg Config) *Network {
 	n := &Network{host: h, store: store, roster: r, cfg: cfg, admission: newAdmission()}
-	n.applicants.seen = map[string]time.Duration{}
+	n.applicants = applicants{maxAge: gracePeriod(h.ElectionTimeout), seen: map[string]time.Duration{}}
 	rand.Read(n.Instance[:])
 	n.Endpoint = peerconn.New(peerconn.Config{Node: n, Dial: n.dialTCP, TLS: cfg.TLS, Log: h.Limited})
 	return n
@@ -121,6 +122,7 @@ func (n *Network) Hello() peerconn.Hello {
 		Addr:            n.AdvertisedAddr(),
 		ElectionTimeout: n.host.ElectionTimeout,
 		Instance:        n.Instance,
+		ReadReplica:     n.cfg.ReadReplica,
 	}
 	if n.cfg.Gossip != nil {
 		h.Gossip = n.cfg.Gossip.Local()
@@ -155,8 +157,8 @@ func (n *Network) Admit(h peerconn.Hello) peerconn.Verdict {
 	case p == nil && !acceptsUnknown(&h, own):
 		return peerconn.UnknownNode
 	case clusters != peerconn.Accepted:
-		if own == "" && h.Cluster == "" && h.Kind == KindMember {
-			n.applicants.count(h.From, gracePeriod(n.host.ElectionTimeout))
+		if own == "" && h.Cluster == "" && h.Kind == KindMember && !h.ReadReplica {
+			n.applicants.record(h.From)
 		}
 		return clusters
 	// A notice may come from a node of another cluster that has the same ID as a member.

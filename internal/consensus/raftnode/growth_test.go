@@ -195,7 +195,7 @@ func TestWipedInitialMasterWaitsForQuorum(t *testing.T) {
 }
 
 // P1, P3: two wiped nodes do not bootstrap a cluster, however long the third one takes to start.
-// An empty read replica does not stand in for it.
+// Empty read replicas do not stand in for it.
 func TestTwoWipedNodesWaitForTheThird(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
@@ -208,9 +208,11 @@ func TestTwoWipedNodesWaitForTheThird(t *testing.T) {
 		c.wipe("n2", "n5")
 		c.start("n4")
 		c.start("n5")
-		reader := c.add("reader")
-		reader.cfg.Discover, reader.cfg.ReadReplica = c.members["n5"].cfg.Discover, true
-		c.start("reader")
+		byReplicaOf, byJoin := c.add("r1"), c.add("r2")
+		byReplicaOf.cfg.Discover, byReplicaOf.cfg.ReadReplica = c.members["n5"].cfg.Discover, true
+		byJoin.cfg.Join, byJoin.cfg.ReadReplica = []string{first.cfg.Bind}, true
+		c.start("r1")
+		c.start("r2")
 		pause(100 * testElection)
 		if v := first.node.View(); v.Cluster != "" || !strings.Contains(v.Local.Waiting, "2 of 3 nodes") {
 			t.Fatalf("the wiped nodes are not waiting for the third: %+v", v)

@@ -125,7 +125,7 @@ func (n *Node) open() (err error) {
 	}
 	n.roster = roster.New(h, store, cfg.sortedPeers())
 	n.net = peernet.New(h, store, n.roster, peernet.Config{
-		Advertise: cfg.advertisedAddr(), Dial: cfg.Dial, TLS: cfg.TLS, Gossip: cfg.Gossip,
+		Advertise: cfg.advertisedAddr(), Dial: cfg.Dial, TLS: cfg.TLS, Gossip: cfg.Gossip, ReadReplica: cfg.ReadReplica,
 		AddrLearned: cfg.Observe.AddrLearned, PeerConnected: cfg.Observe.PeerConnected,
 	})
 	n.prober = probe.New(h, n.roster, n.net)
