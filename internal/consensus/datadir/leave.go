@@ -55,17 +55,23 @@ func reset(path string, prepare func(id, next *Identity) error) error {
 
 // clear removes all cluster state. It changes the identity, which carries the Left marker, last.
 func (d *directory) clear(id Identity) error {
-	for _, name := range []string{raftDir, secretFile, identityFile} {
-		if name == identityFile && id.FormerCluster != "" {
-			id.Left = false
-			return d.writeIdentity(id)
-		}
-		if err := os.RemoveAll(filepath.Join(d.path, name)); err != nil {
-			return err
-		}
-		if err := durable.Sync(d.path); err != nil {
-			return err
-		}
+	if err := d.remove(raftDir); err != nil {
+		return err
 	}
-	return nil
+	if err := d.remove(secretFile); err != nil {
+		return err
+	}
+	if id.FormerCluster == "" {
+		return d.remove(identityFile)
+	}
+	id.Left = false
+	return d.writeIdentity(id)
+}
+
+// remove durably deletes a file or subdirectory if it exists.
+func (d *directory) remove(name string) error {
+	if err := os.RemoveAll(filepath.Join(d.path, name)); err != nil {
+		return err
+	}
+	return durable.Sync(d.path)
 }

@@ -181,7 +181,7 @@ func (k *Keyring) load() error {
 	}
 	k.loaded = true
 	k.activate(*stored)
-	k.checkConfigured([]byte(k.opts.Secret))
+	k.acceptConfigured([]byte(k.opts.Secret))
 	if sealed != (k.store.key != nil) { // "holdfast rekey" was interrupted
 		return k.store.dir.writeSecrets(stored, k.store.key)
 	}
@@ -240,10 +240,10 @@ func (k *Keyring) Adopt(r *SecretSet, fromLeader bool) (changed bool, err error)
 	return err == nil, err
 }
 
-// checkConfigured warns if the configured secret differs from the cluster's secret. An unknown
-// secret is accepted in addition to the stored ones. This allows changing the secret with a rolling
-// restart, and it lets a node that missed a rotation return with the current secret.
-func (k *Keyring) checkConfigured(configured []byte) {
+// acceptConfigured accepts the configured secret in addition to the stored ones, unless it has been
+// retired. This allows changing the secret with a rolling restart, and it lets a node that missed a
+// rotation return with the current secret.
+func (k *Keyring) acceptConfigured(configured []byte) {
 	now := k.keys.Load()
 	switch {
 	case len(configured) == 0 || now.has(configured):

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/logstore"
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
@@ -318,6 +319,43 @@ func TestLeaveResumesAfterAnyStep(t *testing.T) {
 			}
 		}
 	})
+}
+
+// P1, P3: if Discard is killed at any step, the node either has all of its data, or has none and
+// remembers its cluster. It never looks like a new node, which could bootstrap a second cluster.
+func TestDiscardResumesAfterAnyStep(t *testing.T) {
+	t.Parallel()
+	m := &member{id: "n1", cfg: (&childTask{ID: "n1", Dir: testkit.MemoryDir(t)}).config()}
+	simulate(t, func(t *testing.T) {
+		if err := m.checkServes("", ""); err != nil { // writes k=v
+			t.Fatal(err)
+		}
+	})
+	open := func(dir string) (id datadir.Identity, lastIndex uint64) {
+		cfg := m.cfg
+		cfg.Dir = dir
+		d, err := datadir.Open(dirOptions(cfg), &raftlog.Config{}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		id = *d.Identity()
+		lastIndex, err = d.Logs.LastIndex()
+		if err := errors.Join(err, d.Close()); err != nil {
+			t.Fatal(err)
+		}
+		return id, lastIndex
+	}
+	before, lastBefore := open(m.cfg.Dir)
+	members := []datadir.Peer{{ID: "n2", Addr: "n2:7379"}}
+	dirs := crashStates(t, childTask{ID: m.id, Dir: m.cfg.Dir, Peers: members, Discard: true}, never)
+	for i, dir := range dirs {
+		id, last := open(dir)
+		intact := id.ClusterID == before.ClusterID && last == lastBefore
+		discarded := id.Stage == datadir.StageEmpty && last == 0 && id.FormerCluster == before.ClusterID && slices.Equal(id.Peers, members)
+		if !discarded && (!intact || i == len(dirs)-1) {
+			t.Errorf("state %d of %d: identity %+v, last index %d", i, len(dirs), id, last)
+		}
+	}
 }
 
 // P1, P3: if an initial master is killed at any step while bootstrapping with a second node, it

@@ -37,6 +37,7 @@ type childTask struct {
 	Key                  string // path of the encryption key file
 	Rekey                bool   // encrypt the files with Key instead of running the node
 	Leave                bool   // leave the cluster instead of running the node
+	Discard              bool   // discard the data in order to rejoin Peers instead of running the node
 	Recover              string // recover this cluster instead of running the node
 	// Rounds is how many times to write entries and take a snapshot before exiting. If it is 0, the
 	// node runs until it is killed.
@@ -74,6 +75,8 @@ func runChild(text string) int {
 		_, err = datadir.Rekey(dirOptions(m.cfg), "")
 	case o.Leave:
 		err = datadir.Leave(o.Dir)
+	case o.Discard:
+		err = datadir.Discard(o.Dir, o.Peers)
 	case o.Recover != "":
 		m.cfg.FSM = &machine{data: map[string]string{}}
 		_, err = datadir.Recover(dirOptions(m.cfg), o.Recover)
