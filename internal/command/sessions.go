@@ -228,10 +228,10 @@ func listSessions(r *store.Reader, op *session.Revocation) resp.Value {
 		return resp.Err(err)
 	}
 	var list []resp.Value
-	id, since, deadline := resp.BulkString("id"), resp.BulkString("since"), resp.BulkString("deadline")
+	id, since, expireTime := resp.BulkString("id"), resp.BulkString("since"), resp.BulkString("expire-time")
 	r.EachSession(p, op.Owner, func(s *session.Session, e *store.Entry) {
 		r.Spend(sessionReplyWork)
-		list = append(list, resp.Map(id, resp.BulkString(s.ID.String()), since, resp.Int(s.Since), deadline, resp.Int(cmp.Or(e.ExpireTime(), -1))))
+		list = append(list, resp.Map(id, resp.BulkString(s.ID.String()), since, resp.Int(s.Since), expireTime, resp.Int(cmp.Or(e.ExpireTime(), -1))))
 	})
 	return resp.Array(list...)
 }
