@@ -99,7 +99,7 @@ type Config struct {
 	ReadReplica      bool // this node never becomes a voter
 	BootstrapStandby bool // a new cluster starts fenced
 
-	SessionPolicies session.Policies // added to the cluster unless they have existed there
+	SessionPolicies session.Policies
 
 	// Users and TLS.
 	Users            [][]string // data port users, each a name followed by its rules

@@ -171,8 +171,7 @@ func checkMasterName(name string) error {
 	return nil
 }
 
-// setJoin parses the "join" directive: a comma- or space-separated list of host:port.
-// addressesKind accepts the addresses of a cluster's nodes.
+// addressesKind accepts a comma- or space-separated list of host:port.
 func addressesKind(field func(c *Config) *[]string) kind {
 	get := func(c *Config) string { return strings.Join(*field(c), ",") }
 	return listKind{"host:port,…", get, func(c *Config, args []string) error {

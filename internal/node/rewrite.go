@@ -49,13 +49,10 @@ func (n *Node) rewritten(cluster clusterconf.Values) {
 	}
 }
 
-// rereadFiles returns what this node's config file and ACL file specify now.
+// rereadFiles returns what this node's config file and ACL file specify now. It returns false if
+// they cannot be read, or if the node has no config file.
 func (n *Node) rereadFiles() (clusterconf.Values, bool) {
-	c := n.settings.Config()
-	if c.File == "" && c.ACLFile == "" {
-		return clusterconf.Values{}, false
-	}
-	c, err := c.Reload()
+	c, err := n.settings.Config().Reload()
 	var configured users.Configured
 	if err == nil {
 		configured, err = users.Read(c)

@@ -65,12 +65,12 @@ func openServices(r *replica, cfg *Config, later *Node) (*services, error) {
 	hub := pubsub.NewHub(hubLimits(r.settings.Config()))
 	options := discovery.NewOptions(r.settings, hub)
 	reconciler := clusterconf.New(clusterconf.Config{
-		Self: r.settings.Config().NodeID, Files: configuredValues(r.settings.Config(), r.configuredUsers), Settings: r.settings, Store: r.state, Log: r.log,
+		Self: r.settings.Config().NodeID, Files: configuredValues(r.settings.Config(), r.configuredUsers),
+		Settings: r.settings, Store: r.state, Log: r.log,
 		System: r.members.System, Commit: later.configure, Reread: later.rereadFiles,
 	})
 	return &services{
-		reconciler: reconciler,
-		replica:    r, backups: backups, relay: relay, sockets: sockets, hub: hub, options: options, files: limits.ClientFiles(),
+		replica: r, reconciler: reconciler, backups: backups, relay: relay, sockets: sockets, hub: hub, options: options, files: limits.ClientFiles(),
 		registrar: notify.NewRegistrar(notify.RegistrarConfig{
 			Hub: r.channels, Store: r.state, Process: r.raft.View().Process, Applied: r.fsm.Applied, Execute: later.execute,
 		}),
