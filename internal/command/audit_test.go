@@ -34,6 +34,9 @@ const (
 	// that a small omission adds up to more than the audit's tolerance.
 	auditWork              = 50_000
 	minRepeats, maxRepeats = 2, 200
+	// Restoring the fixtures evicts the CPU caches, after which even a trivial script takes as long
+	// as 100,000 units of work on an idle machine.
+	coldCacheWork = 200_000
 
 	auditLibrary = "#!lua name=audit\nredis.register_function{function_name='f', callback=function(k, a) return a end, flags={'no-writes'}}"
 	auditScript  = "return ARGV"
@@ -115,6 +118,7 @@ func newAudit(t *testing.T) *audit {
 		cost, work, _ := a.execute(auditReference, 1)
 		return cost, work
 	})
+	a.FixedWork = coldCacheWork
 	return a
 }
 

@@ -55,6 +55,8 @@ type Auditor struct {
 	// Reference is the CPU time per unit of work, in nanoseconds, of a reference operation in the
 	// same test run. Zero disables the CPU check.
 	Reference float64
+	// FixedWork is added to the CPU time that every call may use, in units of work.
+	FixedWork int64
 }
 
 // Check calls run, which returns a cost and the work charged for it, and reports whether the work
@@ -71,7 +73,7 @@ func (a Auditor) Check(run func() (Cost, int64)) (best Cost, work int64, covered
 			best = cost
 		}
 		best = Cost{Bytes: min(best.Bytes, cost.Bytes), CPU: min(best.CPU, cost.CPU)}
-		fast := a.Reference == 0 || float64(best.CPU) <= a.Reference*float64(cpuPerWork*work+cpuSlack)
+		fast := a.Reference == 0 || float64(best.CPU) <= a.Reference*float64(cpuPerWork*work+cpuSlack+a.FixedWork)
 		if fast && best.Bytes <= bytesPerWork*(work-cost.TimeOnly)+bytesSlack {
 			return best, work, true
 		}
