@@ -93,13 +93,19 @@ func (r *rotation) redeploy() {
 	r.apps = next
 }
 
-// finish stops the applications, which must have seen no error and lost no write.
+// closedByHandover is the error for a command that redis-py sends just as a handover closes its
+// idle connection. The other libraries resend such a command.
+const closedByHandover = "ConnectionError Connection closed by server."
+
+// finish stops the applications, which must have lost no write and seen no other error.
 func (r *rotation) finish() {
 	r.t.Helper()
 	r.apps.Finish(r.t)
 	r.apps.CheckLosses()
 	for _, c := range r.apps.Clients {
-		if failed := c.Failed(0, testkit.Now()); len(failed) > 0 {
+		failed := c.Failed(0, testkit.Now())
+		delete(failed, closedByHandover)
+		if len(failed) > 0 {
 			r.t.Errorf("%s saw errors: %v", c.Name, failed)
 		}
 	}
