@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/deployment"
 )
 
 // faultStep is a step of a cutover or a rollback, identified by a sequence for commandGate.hold.
@@ -116,6 +117,34 @@ func TestFailedCutoverUnfencesNewRedisMaster(t *testing.T) {
 	redis.awaitReplicaDown(redis.addr())
 	h.run("cutover")
 	redis.awaitNamed(h.master().Addr())
+	book.check(h.master().Addr())
+}
+
+// P8: until a failover has ended, the Sentinel that leads it lists the new master among the
+// replicas. A cutover does not rely on that Sentinel's list.
+func TestCutoverDuringSentinelFailover(t *testing.T) {
+	t.Parallel()
+	redis, h := startRedisSource(t, 3, nil), startImportTarget(t, 1)
+	h.follow(redis.flags()...)
+	// The failover cannot end, because the remaining replica cannot log in to the new master.
+	for _, m := range redis.Machines[1:] {
+		mustQueryData(t, m.Data, "CONFIG", "SET", "masterauth", "wrong")
+	}
+	leader := testkit.MustDial(t, redis.Machines[0].Sentinel)
+	leader.MustDo(t, "AUTH", deployment.SentinelPassword)
+	leader.MustDo(t, "SENTINEL", "SET", testkit.MasterName, "failover-timeout", "600000")
+	leader.MustDo(t, "SENTINEL", "FAILOVER", testkit.MasterName)
+	next := h.awaitStatus("the cluster follows the new master", func(s map[string]string) bool {
+		return s["peer"] != redis.addr() && s["phase"] == "following"
+	})["peer"]
+	redis.awaitNamed(next)
+	redis.do(append([]string{"REPLICAOF"}, strings.Split(next, ":")...)...)
+	book := startWriteBook(t, next, h.master().Addr())
+	book.awaitWrites(next)
+
+	h.run("cutover")
+	redis.awaitNamed(h.master().Addr())
+	redis.awaitMinReplicas(fenceReplicas)
 	book.check(h.master().Addr())
 }
 

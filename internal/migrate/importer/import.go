@@ -158,19 +158,26 @@ func (m *Importer) prepareCutover(ctx context.Context, c *contact, o adminapi.Op
 }
 
 // servers returns the addresses of the master and of all servers that could become a master.
-func (r *redisContact) servers(ctx context.Context, peer primacy.Peer) ([]string, error) {
+func (r *redisContact) servers(ctx context.Context, peer primacy.Peer) (addrs []string, err error) {
 	if peer.Kind == primacy.RedisCluster && r.master != nil {
 		masters, replicas, err := replicator.ClusterNodes(ctx, r.master, r.addr)
 		return append(masters, replicas...), err
 	}
-	var err error
+	addrs = []string{r.addr}
 	for _, s := range r.sentinels {
-		if err = s.err; err == nil {
-			replicas, err := s.list(ctx, "REPLICAS", true)
-			return append([]string{r.addr}, replicas...), err
+		if s.err != nil {
+			err = cmp.Or(err, s.err)
+			continue
 		}
+		replicas, listErr := s.list(ctx, "REPLICAS", true)
+		addrs = append(addrs[:1], replicas...)
+		// Until a Sentinel has finished a failover, its list has the new master, not the old one.
+		if !slices.Contains(replicas, r.addr) {
+			return addrs, listErr
+		}
+		err = errors.New("a Sentinel failover is in progress; repeat the command when it has ended")
 	}
-	return []string{r.addr}, err
+	return addrs, err
 }
 
 // checkFenceable returns an error if a fence would not stop all writes to the source.
