@@ -50,7 +50,7 @@ type Output struct {
 
 	inlineWrite atomic.Bool  // Flush is in a write that may block
 	writing     atomic.Bool  // the writer goroutine is running
-	pending     Account      // bytes queued for the writer
+	pending     Account      // total size of the queued buffers, including the one being written
 	stalled     Account      // memory held while Flush is blocked; otherwise 0
 	progress    atomic.Int64 // tick of the last write progress
 	// overSoftSince is the tick at which the pending output exceeded the soft limit, or 0 if it is
@@ -61,9 +61,16 @@ type Output struct {
 
 	mu struct {
 		sync.Mutex
-		queue [][]byte
+		queue []queued
 		err   error
 	}
+}
+
+// queued is a buffer that awaits the writer. As in Redis, all of it counts as pending until its
+// last byte is written, because it stays in memory until then.
+type queued struct {
+	buf  []byte
+	from int // offset of the first byte to write
 }
 
 // Pool holds the counters and the memory budget shared by all of a server's Outputs.
@@ -147,15 +154,15 @@ func (o *Output) release() {
 
 // detach sets Buf to nil and returns its contents from the given offset on. Pending output is
 // accounted for by length, so it must not keep a borrowed buffer of a much larger capacity alive.
-func (o *Output) detach(from int) []byte {
-	rest := o.Buf[from:]
-	if o.borrowed != nil && len(rest) < cap(o.Buf)/2 {
-		rest = bytes.Clone(rest)
+func (o *Output) detach(from int) queued {
+	q := queued{o.Buf, from}
+	if rest := o.Buf[from:]; o.borrowed != nil && len(rest) < cap(o.Buf)/2 {
+		q = queued{buf: bytes.Clone(rest)}
 	} else {
 		o.borrowed = nil
 	}
 	o.release()
-	return rest
+	return q
 }
 
 // Flush sends Buf and sets it to nil. It returns ErrOutputLimit if the pending output exceeds
@@ -195,17 +202,17 @@ func (o *Output) sendNow() (n int, err error) {
 	return o.sock.Write(o.Buf)
 }
 
-// enqueue hands buf to the writer goroutine and blocks while too much output is pending.
-func (o *Output) enqueue(buf []byte, limit OutputLimit, maxPending int64) error {
+// enqueue hands q to the writer goroutine and blocks while too much output is pending.
+func (o *Output) enqueue(q queued, limit OutputLimit, maxPending int64) error {
 	// Clamp the capacity: a buffer larger than this is a stored value being sent without a copy.
 	// If a reply owns that value, it is already counted in Unsent.
-	n, held := int64(len(buf)), int64(min(cap(buf), 2*FlushThreshold))+o.Unsent
+	n, held := int64(len(q.buf)), int64(min(cap(q.buf), 2*FlushThreshold))+o.Unsent
 	o.mu.Lock()
 	if err := o.mu.err; err != nil {
 		o.mu.Unlock()
 		return err
 	}
-	o.mu.queue = append(o.mu.queue, buf)
+	o.mu.queue = append(o.mu.queue, q)
 	waiting, total := o.pending.add(n)
 	if !o.writing.Load() {
 		o.overSoftSince.Store(0)
@@ -250,7 +257,7 @@ func (o *Output) stall(held, maxPending int64) error {
 	}
 }
 
-// Queued returns the number of buffers and bytes not yet written. It is safe for concurrent use.
+// Queued returns the number and total size of the queued buffers. It is safe for concurrent use.
 func (o *Output) Queued() (buffers int, bytes int64) {
 	bytes = o.pending.Load()
 	if bytes == 0 {
@@ -289,14 +296,16 @@ func (o *Output) write() {
 			o.signal()
 			return
 		}
-		buf := o.mu.queue[0]
-		o.mu.queue[0] = nil
+		q := o.mu.queue[0]
+		o.mu.queue[0] = queued{}
 		o.mu.queue = o.mu.queue[1:]
 		o.mu.Unlock()
-		if err := o.writeBuffer(buf); err != nil {
+		if err := o.writeBuffer(q.buf[q.from:]); err != nil {
 			o.abandon(err)
 			return
 		}
+		o.pending.add(-int64(len(q.buf)))
+		o.signal()
 	}
 }
 
@@ -304,10 +313,8 @@ func (o *Output) write() {
 func (o *Output) writeBuffer(buf []byte) error {
 	for {
 		n, err := o.sock.Write(buf[:min(len(buf), writeChunk)])
-		o.pending.add(int64(-n))
 		o.pool.sent.Add(int64(n))
 		o.progress.Store(o.pool.tick.Load())
-		o.signal()
 		if buf = buf[n:]; err != nil || len(buf) == 0 {
 			return err
 		}

@@ -175,6 +175,23 @@ func TestPendingBytesAreReleasedOnFailure(t *testing.T) {
 	})
 }
 
+// P7: A client cannot keep a large buffer alive unaccounted for by reading all but its end.
+func TestPartlyWrittenBufferCountsInFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 4 << 20
+		o, pool, client := newOutput(t)
+		o.flushBytes(t, size)
+		for _, step := range []struct{ read, pending int64 }{{size - 1, size}, {1, 0}} {
+			if _, err := io.CopyN(io.Discard, client, step.read); err != nil {
+				t.Fatal(err)
+			}
+			if synctest.Wait(); pool.Pending() != step.pending {
+				t.Errorf("%d bytes are pending, want %d", pool.Pending(), step.pending)
+			}
+		}
+	})
+}
+
 // The hard limit applies to pending bytes, not to the total sent.
 func TestHardLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -210,9 +227,9 @@ func TestQueuedOutputOwnsItsMemory(t *testing.T) {
 		}
 	}
 	o.mu.Lock()
-	for _, buf := range o.mu.queue {
-		if cap(buf) > 2*len(buf) {
-			t.Errorf("%d queued bytes keep %d alive", len(buf), cap(buf))
+	for _, q := range o.mu.queue {
+		if cap(q.buf) > 2*len(q.buf) {
+			t.Errorf("%d queued bytes keep %d alive", len(q.buf), cap(q.buf))
 		}
 	}
 	o.mu.Unlock()
