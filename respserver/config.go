@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -112,6 +113,9 @@ type Config struct {
 	// exceeded, their connections stall. The memory held by stalled connections has a separate
 	// limit of the same size; see evictStalled. The default is 512 MiB.
 	PendingBudget int64
+	// FreeMemory returns the number of bytes that the process may still allocate. It must be cheap.
+	// Nil means that there is no limit.
+	FreeMemory func() int64
 	// RequestBudget limits the total memory of unexecuted requests: partial commands, queued
 	// transactions and watched keys. Above the limit, the clients that use the most are
 	// disconnected. The default is 512 MiB.
@@ -175,6 +179,9 @@ func (c Config) withDefaults() Config {
 	c.ReadBarrier = cmp.Or(c.ReadBarrier, c.Confirm)
 	if c.Latency == nil {
 		c.Latency = latency.NewEvents(func() int64 { return c.Clock.WallMilli() / 1000 })
+	}
+	if c.FreeMemory == nil {
+		c.FreeMemory = func() int64 { return math.MaxInt64 }
 	}
 	c.CommandTimeout = cmp.Or(c.CommandTimeout, DefaultCommandTimeout)
 	c.WriteTimeout = cmp.Or(c.WriteTimeout, defaultWriteTimeout)

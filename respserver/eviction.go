@@ -90,10 +90,11 @@ func (s *Server) evictForRequests() {
 
 // evictStalled disconnects stalled clients until the remaining ones fit within the budget. Clients
 // that have read nothing for a second go first, starting with the one that uses the most memory.
-// Clients that are still reading are allowed a combined total of three times the budget. The last
-// stalled client is always spared so that a single reply of any size can be delivered.
+// Clients that are still reading may use up to three times the budget, as long as that is at most a
+// quarter of the free memory. The last stalled client is always spared so that a single reply of
+// any size can be delivered.
 func (s *Server) evictStalled() {
-	const readingFactor, idleRank = 3, -1 << 60
+	const readingFactor, freeShare, idleRank = 3, 4, -1 << 60
 	s.limits.evicting.Lock()
 	defer s.limits.evicting.Unlock()
 	var stalled []candidate
@@ -111,7 +112,7 @@ func (s *Server) evictStalled() {
 	for ; len(stalled) > 1; stalled = stalled[1:] {
 		budget := s.cfg.PendingBudget
 		if stalled[0].rank > idleRank {
-			budget *= readingFactor
+			budget = max(budget, min(readingFactor*budget, s.cfg.FreeMemory()/freeShare))
 		}
 		if s.outputs.Stalled() <= budget {
 			return

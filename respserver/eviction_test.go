@@ -172,15 +172,25 @@ func TestIdleClientsAreEvictedOnPasswordlessSentinelPort(t *testing.T) {
 // single client can still receive a reply that exceeds the budget.
 func TestUnreadRepliesOfAllClientsAreBounded(t *testing.T) {
 	t.Parallel()
-	const budget, size, clients = 512 << 10, 3 << 20, 5
-	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
-	p := r.dial(t)
-	p.sendBytes(append(partialSet(size), "x\r\n"...))
-	p.wantAll("OK")
-	flood(t, r, clients, slices.Concat(encode("MULTI"), resp.AppendRequest(nil, "ECHO", strings.Repeat("x", size)), encode("EXEC")))
-	eventually(t, "all but one are closed", func() bool { return r.Stats().Closed.Evicted == clients-1 })
-	if got := p.do("GET a"); len(got) != size {
-		t.Errorf("a reading client got %d bytes", len(got))
+	const size, clients = 3 << 20, 5
+	for name, limit := range map[string]func(*respserver.Config){
+		"small budget": func(c *respserver.Config) { c.PendingBudget = 512 << 10 },
+		"no free memory": func(c *respserver.Config) {
+			c.PendingBudget, c.FreeMemory = size-1, func() int64 { return 0 }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := start(t, limit)
+			p := r.dial(t)
+			p.sendBytes(append(partialSet(size), "x\r\n"...))
+			p.wantAll("OK")
+			flood(t, r, clients, slices.Concat(encode("MULTI"), resp.AppendRequest(nil, "ECHO", strings.Repeat("x", size)), encode("EXEC")))
+			eventually(t, "all but one are closed", func() bool { return r.Stats().Closed.Evicted == clients-1 })
+			if got := p.do("GET a"); len(got) != size {
+				t.Errorf("a reading client got %d bytes", len(got))
+			}
+		})
 	}
 }
 

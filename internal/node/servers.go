@@ -162,6 +162,7 @@ func (s *services) dataPortConfig(self infoapi.Identity, tuning respserver.Runti
 
 		PendingBudget: s.memory.ReplyBudget(),
 		RequestBudget: s.memory.Budget(),
+		FreeMemory:    s.memory.Free,
 	}
 }
 

@@ -3,6 +3,7 @@
 package limits
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math"
@@ -118,6 +119,10 @@ func (m *Memory) Limit() int64 { return m.limit.Load() }
 
 // Used returns the number of bytes that counted toward the limit at the last measurement.
 func (m *Memory) Used() int64 { return m.used.Load() }
+
+// Free returns the unused part of the limit in bytes, which is negative if the limit is exceeded.
+// Without a limit, it returns almost math.MaxInt64.
+func (m *Memory) Free() int64 { return cmp.Or(m.Limit(), math.MaxInt64) - m.Used() }
 
 // CheckScripts returns an error if the script memory limit in c is too high for this machine.
 func (m *Memory) CheckScripts(c *config.Config) error { return c.CheckScriptMemory(m.machine) }
