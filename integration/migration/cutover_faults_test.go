@@ -121,7 +121,7 @@ func TestFailedCutoverUnfencesNewRedisMaster(t *testing.T) {
 }
 
 // P8: until a failover has ended, the Sentinel that leads it lists the new master among the
-// replicas. A cutover does not rely on that Sentinel's list.
+// replicas. A cutover does not rely on that Sentinel's list, and is refused if no other responds.
 func TestCutoverDuringSentinelFailover(t *testing.T) {
 	t.Parallel()
 	redis, h := startRedisSource(t, 3, nil), startImportTarget(t, 1)
@@ -142,6 +142,13 @@ func TestCutoverDuringSentinelFailover(t *testing.T) {
 	book := startWriteBook(t, next, h.master().Addr())
 	book.awaitWrites(next)
 
+	for _, m := range redis.Machines[1:] {
+		m.Processes[sentinelProcess].Stop()
+	}
+	h.refuse("a Sentinel failover is in progress", "cutover")
+	for _, m := range redis.Machines[1:] {
+		m.Processes[sentinelProcess].Cont()
+	}
 	h.run("cutover")
 	redis.awaitNamed(h.master().Addr())
 	redis.awaitMinReplicas(fenceReplicas)
