@@ -2,6 +2,7 @@ package command_test
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -154,6 +155,21 @@ func TestKeysOnFrozenViewIsLimitedByMemory(t *testing.T) {
 			t.Errorf("KEYS %s: got %q, want %q", pattern, got.Bytes(), want)
 		}
 		frozen.Release()
+	}
+}
+
+// P7: a command does not allocate a string that the request's limits would make it discard.
+func TestPaddingIsCheckedBeforeItIsAllocated(t *testing.T) {
+	m := newMemory(t, 2)
+	m.setScriptLimits(10, 0)
+	for _, command := range []string{"SETRANGE k 30000000 x", "SETBIT k 240000000 1", "BITFIELD k SET u8 240000000 1"} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		reply := m.run("c1", byteArgs(strings.Fields(command)))
+		runtime.ReadMemStats(&after)
+		if n := after.TotalAlloc - before.TotalAlloc; n > 10<<20 || string(reply.Bytes()) != string(resp.ErrWork) {
+			t.Errorf("%s allocated %d bytes and returned %q", command, n, reply.Bytes())
+		}
 	}
 }
 

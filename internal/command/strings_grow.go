@@ -112,8 +112,11 @@ func setRange(tx *store.Tx, e *store.Entry, op setRangeOp) resp.Value {
 
 // editString opens the string in e, which may be nil, for changes to its first length bytes.
 func editString(tx *store.Tx, e *store.Entry, length int64) (store.StringEditor, error) {
-	if !fits(tx, max(length, int64(len(tx.Borrow(e).Bytes())))) {
+	switch old := int64(len(tx.Borrow(e).Bytes())); {
+	case !fits(tx, max(length, old)):
 		return store.StringEditor{}, resp.ErrTooBig
+	case length-old > tx.Left(): // do not allocate padding that would be rolled back
+		return store.StringEditor{}, resp.ErrWork
 	}
 	return tx.EditString(e, int(length)), nil
 }
