@@ -7,7 +7,6 @@ import (
 	"context"
 	"log/slog"
 	"math"
-	"os"
 	"runtime"
 	"runtime/debug"
 	"sync/atomic"
@@ -64,7 +63,7 @@ func NewMemory(
 		meter: memlimit.NewMeter(), peersLow: peersLow,
 	}
 	if ownsProcess {
-		m.pacer = &memlimit.Pacer{KeepPercent: os.Getenv("GOGC") != "", KeepLimit: os.Getenv("GOMEMLIMIT") != ""}
+		m.pacer = memlimit.NewPacer()
 	}
 	m.measure()
 	return m

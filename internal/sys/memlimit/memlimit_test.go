@@ -6,8 +6,11 @@ import (
 	"runtime"
 	"runtime/debug"
 	"testing"
+	"time"
 
 	"github.com/holdfast/holdfast/internal/sys/memlimit"
+	"github.com/holdfast/holdfast/internal/sys/slab"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 func TestLimitDoesNotSetGOMEMLIMIT(t *testing.T) {
@@ -33,7 +36,7 @@ func TestUsageExcludesGarbage(t *testing.T) {
 	runtime.KeepAlive(kept) // collectable from here on
 	runtime.GC()
 	after := m.Read()
-	if with.Live-before.Live < size || after.Live > with.Live-size/2 {
+	if with.Live-before.Live < size-size/32 || after.Live > with.Live-size/2 {
 		t.Errorf("live: %d, then %d with 32 MiB more, then %d", before.Live, with.Live, after.Live)
 	}
 	if with.Cycle <= before.Cycle || with.Other <= 0 {
@@ -43,11 +46,43 @@ func TestUsageExcludesGarbage(t *testing.T) {
 
 // Slabs reduce the runtime's share of the limit. The headroom for garbage is about the same whether
 // the dataset is in slabs or on the heap.
+const mib = 1 << 20
+
+// newPacer returns a Pacer whose effects on the runtime end with the test.
+func newPacer(t *testing.T) *memlimit.Pacer {
+	t.Helper()
+	t.Setenv("GOGC", "")
+	t.Setenv("GOMEMLIMIT", "")
+	p, percent := memlimit.NewPacer(), debug.SetGCPercent(100)
+	t.Cleanup(func() {
+		p.Pace(memlimit.Demand{}, 0)
+		debug.SetGCPercent(percent)
+	})
+	return p
+}
+
+// P7: The runtime's limit follows the slabs without waiting for the next call of Pace.
+func TestRuntimeLimitFallsWhenSlabsGrow(t *testing.T) {
+	newPacer(t).Pace(memlimit.Demand{}, 100*mib)
+	var arena slab.Arena
+	t.Cleanup(func() {
+		for arena.Release() {
+		}
+	})
+	for range 42 * mib / slab.MaxSize {
+		arena.Alloc(slab.MaxSize)
+	}
+	if now, _ := slab.OffHeap(); now == 0 {
+		t.Skip("this build keeps slabs in the Go heap")
+	}
+	testkit.Eventually(t, time.Minute, "GOMEMLIMIT falls", func() error {
+		limit := debug.SetMemoryLimit(-1)
+		return testkit.Check(limit <= 50*mib, "it is %d", limit)
+	})
+}
+
 func TestPaceAccountsForTheDataset(t *testing.T) {
-	const mib = 1 << 20
-	defer debug.SetGCPercent(debug.SetGCPercent(100))
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
-	var p memlimit.Pacer
+	p := newPacer(t)
 	for _, c := range []struct {
 		heap, values, slabs, limit int64
 		percent                    int

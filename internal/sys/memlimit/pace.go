@@ -3,16 +3,40 @@ package memlimit
 import (
 	"cmp"
 	"math"
+	"os"
 	"runtime/debug"
+	"sync"
+
+	"github.com/holdfast/holdfast/internal/sys/slab"
 )
 
-// Pacer tunes the garbage collector. A process must have at most one.
+// Pacer tunes the garbage collector. A process must have at most one. It is safe for concurrent
+// use.
 type Pacer struct {
-	// KeepPercent and KeepLimit stop Pace from overriding GOGC and GOMEMLIMIT, respectively.
-	KeepPercent, KeepLimit bool
+	keepPercent, keepLimit bool // GOGC and GOMEMLIMIT are set in the environment
 
-	percent int
-	limit   int64
+	mu struct {
+		sync.Mutex
+		processLimit int64
+		percent      int   // GOGC
+		limit        int64 // GOMEMLIMIT, 0 for none
+	}
+}
+
+// NewPacer returns a Pacer that leaves GOGC and GOMEMLIMIT alone if the environment sets them.
+//
+// The Pacer also lowers GOMEMLIMIT as soon as the slabs grow. Loading a snapshot or replaying the
+// log can fill the memory between two calls of Pace, and the runtime must give up its garbage and
+// free pages in time.
+func NewPacer() *Pacer {
+	p := &Pacer{keepPercent: os.Getenv("GOGC") != "", keepLimit: os.Getenv("GOMEMLIMIT") != ""}
+	slab.OnGrowth(func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		slabs, _ := slab.OffHeap()
+		p.setLimit(slabs)
+	})
+	return p
 }
 
 const (
@@ -48,12 +72,20 @@ type Demand struct {
 // contributes little. The headroom for garbage is therefore almost independent of the dataset's
 // size, and of whether the dataset is in slabs or on the heap.
 func (p *Pacer) Pace(d Demand, limit int64) {
-	if percent := d.percent(); !p.KeepPercent && max(percent-p.percent, p.percent-percent) > percent/tolerance {
-		p.percent = percent
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if percent := d.percent(); !p.keepPercent && max(percent-p.mu.percent, p.mu.percent-percent) > percent/tolerance {
+		p.mu.percent = percent
 		debug.SetGCPercent(percent)
 	}
-	if limit := runtimeLimit(d.Slabs, limit); !p.KeepLimit && limit != p.limit {
-		p.limit = limit
+	p.mu.processLimit = limit
+	p.setLimit(d.Slabs)
+}
+
+// setLimit sets GOMEMLIMIT for the given size of the slabs. p.mu must be held.
+func (p *Pacer) setLimit(slabs int64) {
+	if limit := runtimeLimit(slabs, p.mu.processLimit); !p.keepLimit && limit != p.mu.limit {
+		p.mu.limit = limit
 		debug.SetMemoryLimit(cmp.Or(limit, math.MaxInt64))
 	}
 }

@@ -20,6 +20,12 @@ var offHeap, peakOffHeap atomic.Int64
 // the highest value so far. The Go runtime's statistics and GOMEMLIMIT do not include this memory.
 func OffHeap() (now, peak int64) { return offHeap.Load(), peakOffHeap.Load() }
 
+var onGrowth atomic.Pointer[func()]
+
+// OnGrowth arranges for fn to be called, in a new goroutine, whenever the result of OffHeap has
+// grown by about a MiB. It replaces the function of any earlier call.
+func OnGrowth(fn func()) { onGrowth.Store(&fn) }
+
 // pages supplies an arena with memory from anonymous mappings.
 type pages struct {
 	owner *owner // nil until the first call to get
@@ -95,7 +101,11 @@ func (m *mappings) releaseAll() {
 
 func (m *mappings) account(bytes int64) {
 	m.inUse += bytes
-	if now := offHeap.Add(bytes); now > peakOffHeap.Load() {
+	now := offHeap.Add(bytes)
+	if now > peakOffHeap.Load() {
 		peakOffHeap.Store(now) // losing a concurrent update understates the peak by a few pages
+	}
+	if fn := onGrowth.Load(); fn != nil && now>>20 > (now-bytes)>>20 {
+		go (*fn)() // exits when fn returns
 	}
 }
