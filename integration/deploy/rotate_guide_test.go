@@ -94,7 +94,7 @@ func (r *rotation) redeploy() {
 }
 
 // closedByHandover is the error for a command that redis-py sends just as a handover closes its
-// idle connection. The other libraries resend such a command.
+// idle connection, which no server can rule out. The other libraries resend such a command.
 const closedByHandover = "ConnectionError Connection closed by server."
 
 // finish stops the applications, which must have lost no write and seen no other error.
