@@ -90,9 +90,9 @@ func (s *Server) evictForRequests() {
 
 // evictStalled disconnects stalled clients until the remaining ones fit within the budget. Clients
 // that have read nothing for a second go first, starting with the one that uses the most memory.
-// Clients that are still reading may use up to three times the budget, as long as that is at most a
-// quarter of the free memory. The last stalled client is always spared so that a single reply of
-// any size can be delivered.
+// For clients that are still reading, the combined limit rises to a quarter of the free memory if
+// that is more, up to three times the budget. The last stalled client is always spared so that a
+// single reply of any size can be delivered.
 func (s *Server) evictStalled() {
 	const readingFactor, freeShare, idleRank = 3, 4, -1 << 60
 	s.limits.evicting.Lock()

@@ -93,11 +93,12 @@ func (r *rotation) redeploy() {
 	r.apps = next
 }
 
-// closedByHandover is the error for a command that redis-py sends just as a handover closes its
-// idle connection, which no server can rule out. The other libraries resend such a command.
+// closedByHandover is the error that redis-py reports if it sends a command just as a handover
+// closes its idle connection. No server can prevent this race. Other libraries resend the command.
 const closedByHandover = "ConnectionError Connection closed by server."
 
-// finish stops the applications, which must have lost no write and seen no other error.
+// finish stops the applications and checks that they lost no writes and saw no errors other than
+// closedByHandover.
 func (r *rotation) finish() {
 	r.t.Helper()
 	r.apps.Finish(r.t)

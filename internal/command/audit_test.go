@@ -34,8 +34,8 @@ const (
 	// that a small omission adds up to more than the audit's tolerance.
 	auditWork              = 50_000
 	minRepeats, maxRepeats = 2, 200
-	// Restoring the fixtures evicts the CPU caches, after which even a trivial script takes as long
-	// as 100,000 units of work on an idle machine.
+	// Restoring the fixtures leaves the CPU caches cold. Even on an idle machine, a trivial script
+	// then takes as long as 100,000 units of work.
 	coldCacheWork = 200_000
 
 	auditLibrary = "#!lua name=audit\nredis.register_function{function_name='f', callback=function(k, a) return a end, flags={'no-writes'}}"

@@ -55,7 +55,7 @@ type Auditor struct {
 	// Reference is the CPU time per unit of work, in nanoseconds, of a reference operation in the
 	// same test run. Zero disables the CPU check.
 	Reference float64
-	// FixedWork is added to the CPU time that every call may use, in units of work.
+	// FixedWork is an extra CPU allowance for each call, expressed in units of work.
 	FixedWork int64
 }
 

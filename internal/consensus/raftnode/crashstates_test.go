@@ -37,7 +37,7 @@ type childTask struct {
 	Key                  string // path of the encryption key file
 	Rekey                bool   // encrypt the files with Key instead of running the node
 	Leave                bool   // leave the cluster instead of running the node
-	Discard              bool   // discard the data in order to rejoin Peers instead of running the node
+	Discard              bool   // call Discard with Peers instead of running the node
 	Recover              string // recover this cluster instead of running the node
 	// Rounds is how many times to write entries and take a snapshot before exiting. If it is 0, the
 	// node runs until it is killed.

@@ -152,7 +152,7 @@ func (o *Output) release() {
 	o.Buf, o.borrowed = nil, nil
 }
 
-// detach sets Buf to nil and returns its contents from the given offset on. Pending output is
+// detach sets Buf to nil and returns it for writing from the given offset. Pending output is
 // accounted for by length, so it must not keep a borrowed buffer of a much larger capacity alive.
 func (o *Output) detach(from int) queued {
 	q := queued{o.Buf, from}

@@ -175,7 +175,7 @@ func TestPendingBytesAreReleasedOnFailure(t *testing.T) {
 	})
 }
 
-// P7: A client cannot keep a large buffer alive unaccounted for by reading all but its end.
+// P7: A client cannot evade memory accounting by reading all but the last byte of a large reply.
 func TestPartlyWrittenBufferCountsInFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 4 << 20

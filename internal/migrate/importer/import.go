@@ -171,7 +171,7 @@ func (r *redisContact) servers(ctx context.Context, peer primacy.Peer) (addrs []
 		}
 		replicas, listErr := s.list(ctx, "REPLICAS", true)
 		addrs = append(addrs[:1], replicas...)
-		// Until a Sentinel has finished a failover, its list has the new master, not the old one.
+		// During a failover, a Sentinel lists the new master as a replica and omits the old one.
 		if !slices.Contains(replicas, r.addr) {
 			return addrs, listErr
 		}

@@ -44,8 +44,6 @@ func TestUsageExcludesGarbage(t *testing.T) {
 	}
 }
 
-// Slabs reduce the runtime's share of the limit. The headroom for garbage is about the same whether
-// the dataset is in slabs or on the heap.
 const mib = 1 << 20
 
 // newPacer returns a Pacer whose effects on the runtime end with the test.
@@ -61,7 +59,7 @@ func newPacer(t *testing.T) *memlimit.Pacer {
 	return p
 }
 
-// P7: The runtime's limit follows the slabs without waiting for the next call of Pace.
+// P7: The runtime's limit follows the slabs without waiting for the next call to Pace.
 func TestRuntimeLimitFallsWhenSlabsGrow(t *testing.T) {
 	newPacer(t).Pace(memlimit.Demand{}, 100*mib)
 	var arena slab.Arena
@@ -81,6 +79,8 @@ func TestRuntimeLimitFallsWhenSlabsGrow(t *testing.T) {
 	})
 }
 
+// Slabs reduce the runtime's share of the limit. The headroom for garbage is about the same whether
+// the dataset is in slabs or on the heap.
 func TestPaceAccountsForTheDataset(t *testing.T) {
 	p := newPacer(t)
 	for _, c := range []struct {

@@ -26,8 +26,8 @@ type Pacer struct {
 // NewPacer returns a Pacer that leaves GOGC and GOMEMLIMIT alone if the environment sets them.
 //
 // The Pacer also lowers GOMEMLIMIT as soon as the slabs grow. Loading a snapshot or replaying the
-// log can fill the memory between two calls of Pace, and the runtime must give up its garbage and
-// free pages in time.
+// log can exhaust memory between calls to Pace, so the runtime must collect garbage and release
+// unused pages before that happens.
 func NewPacer() *Pacer {
 	p := &Pacer{keepPercent: os.Getenv("GOGC") != "", keepLimit: os.Getenv("GOMEMLIMIT") != ""}
 	slab.OnGrowth(func() {

@@ -22,8 +22,8 @@ func OffHeap() (now, peak int64) { return offHeap.Load(), peakOffHeap.Load() }
 
 var onGrowth atomic.Pointer[func()]
 
-// OnGrowth arranges for fn to be called, in a new goroutine, whenever the result of OffHeap has
-// grown by about a MiB. It replaces the function of any earlier call.
+// OnGrowth arranges for fn to be called in a new goroutine each time off-heap memory grows past a
+// multiple of 1 MiB. It replaces any previously registered function.
 func OnGrowth(fn func()) { onGrowth.Store(&fn) }
 
 // pages supplies an arena with memory from anonymous mappings.
