@@ -169,11 +169,12 @@ func (r *redisContact) servers(ctx context.Context, peer primacy.Peer) (addrs []
 			err = cmp.Or(err, s.err)
 			continue
 		}
+		all, allErr := s.list(ctx, "REPLICAS", false)
 		replicas, listErr := s.list(ctx, "REPLICAS", true)
 		addrs = append(addrs[:1], replicas...)
 		// During a failover, a Sentinel lists the new master as a replica and omits the old one.
-		if !slices.Contains(replicas, r.addr) {
-			return addrs, listErr
+		if !slices.Contains(append(all, replicas...), r.addr) {
+			return addrs, cmp.Or(allErr, listErr)
 		}
 		err = errors.New("a Sentinel failover is in progress; repeat the command when it has ended")
 	}
