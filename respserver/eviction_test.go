@@ -197,8 +197,8 @@ func TestUnreadRepliesOfAllClientsAreBounded(t *testing.T) {
 // Values shared with the store do not count toward the memory of the clients that read them.
 func TestReadersOfALargeValueAreNotClosed(t *testing.T) {
 	t.Parallel()
-	const budget, size, clients = 4 << 20, 6 << 20, 6
-	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
+	const budget, size, clients = 1 << 20, 6 << 20, 12
+	r := start(t, func(c *respserver.Config) { c.PendingBudget, c.FreeMemory = budget, func() int64 { return 0 } })
 	p := r.dial(t)
 	p.sendBytes(append(partialSet(size), "x\r\n"...))
 	p.wantAll("OK")

@@ -69,8 +69,9 @@ type Output struct {
 // queued is a buffer that awaits the writer. As in Redis, all of it counts as pending until its
 // last byte is written, because it stays in memory until then.
 type queued struct {
-	buf  []byte
-	from int // offset of the first byte to write
+	buf    []byte
+	from   int  // offset of the first byte to write
+	shared bool // buf is a value that is sent without a copy
 }
 
 // Pool holds the counters and the memory budget shared by all of a server's Outputs.
@@ -155,8 +156,8 @@ func (o *Output) release() {
 // detach sets Buf to nil and returns it for writing from the given offset. Pending output is
 // accounted for by length, so it must not keep a borrowed buffer of a much larger capacity alive.
 func (o *Output) detach(from int) queued {
-	q := queued{o.Buf, from}
-	if rest := o.Buf[from:]; o.borrowed != nil && len(rest) < cap(o.Buf)/2 {
+	q := queued{buf: o.Buf, from: from, shared: o.borrowed == nil}
+	if rest := o.Buf[from:]; !q.shared && len(rest) < cap(o.Buf)/2 {
 		q = queued{buf: bytes.Clone(rest)}
 	} else {
 		o.borrowed = nil
@@ -204,9 +205,11 @@ func (o *Output) sendNow() (n int, err error) {
 
 // enqueue hands q to the writer goroutine and blocks while too much output is pending.
 func (o *Output) enqueue(q queued, limit OutputLimit, maxPending int64) error {
-	// Clamp the capacity: a buffer larger than this is a stored value being sent without a copy.
-	// If a reply owns that value, it is already counted in Unsent.
-	n, held := int64(len(q.buf)), int64(min(cap(q.buf), 2*FlushThreshold))+o.Unsent
+	// If a reply owns a large value, Unsent already counts it.
+	n, held := int64(len(q.buf)), int64(min(cap(q.buf), maxPooledBuffer))+o.Unsent
+	if q.shared {
+		held = MinPending + o.Unsent
+	}
 	o.mu.Lock()
 	if err := o.mu.err; err != nil {
 		o.mu.Unlock()
@@ -315,6 +318,7 @@ func (o *Output) writeBuffer(buf []byte) error {
 		n, err := o.sock.Write(buf[:min(len(buf), writeChunk)])
 		o.pool.sent.Add(int64(n))
 		o.progress.Store(o.pool.tick.Load())
+		o.signal() // the pool may be within its budget again
 		if buf = buf[n:]; err != nil || len(buf) == 0 {
 			return err
 		}
