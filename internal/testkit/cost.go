@@ -63,10 +63,12 @@ type Auditor struct {
 // covers the cost. Noise can only inflate measurements, so Check retries a few times and uses the
 // minimum.
 func (a Auditor) Check(run func() (Cost, int64)) (best Cost, work int64, covered bool) {
-	const attempts, quickAttempts = 10, 3
+	const attempts, attemptsPerGC = 30, 3
 	for i := range attempts {
-		if i >= quickAttempts {
-			runtime.GC() // otherwise every attempt could be assisting the same collection
+		// Without this, every attempt could be assisting the same collection. A collection leaves
+		// the CPU caches cold, so several attempts follow each one.
+		if i > 0 && i%attemptsPerGC == 0 {
+			runtime.GC()
 		}
 		var cost Cost
 		if cost, work = run(); i == 0 {
