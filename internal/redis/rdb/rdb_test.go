@@ -210,7 +210,7 @@ func FuzzReader(f *testing.F) {
 			return
 		}
 		r, err := rdb.NewReader(append(bytes.Clone(body), make([]byte, 10)...), sizeLimit)
-		if err != nil {
+		if err != nil || r.Kind() == rdb.StreamKind { // Elements does not apply to streams
 			return
 		}
 		var elements []rdb.Element
