@@ -79,10 +79,11 @@ func FuzzProgram(f *testing.F) {
 	for _, program := range testdataPrograms(f) {
 		f.Add(program)
 	}
+	f.Add(`('x'):rep(1e8)`) // exceeds the memory limit
 	f.Fuzz(func(t *testing.T, program string) {
 		interp := newInterpreter(t, runner)
 		_, err := interp.run(program, 100_000)
-		if err != nil && !errors.Is(err, lua.ErrWork) {
+		if err != nil && !errors.Is(err, lua.ErrWork) && !errors.Is(err, lua.ErrMemory) {
 			t.Errorf("the runner failed: %v", err)
 		}
 	})
