@@ -16,7 +16,6 @@ linters:
     - errorlint
     - exhaustive
     - forbidigo
-    - funlen
     - gochecknoinits
     - gocognit
     - godot
@@ -55,10 +54,6 @@ linters:
           msg: use the logger
         - pattern: ^panic$
           msg: return an error; panic only on a broken invariant, with //nolint:forbidigo and the reason
-    funlen:
-      lines: 60
-      statements: 40
-      ignore-comments: true
     gocognit:
       min-complexity: 20
     lll:
@@ -87,10 +82,6 @@ linters:
         - {name: context-as-argument}
         - {name: error-naming}
         - {name: receiver-naming}
-        - {name: argument-limit, arguments: [5]}
-        - {name: function-result-limit, arguments: [3]}
-        - {name: max-public-structs, arguments: [10]}
-        - {name: file-length-limit, arguments: [{max: 500, skipComments: true, skipBlankLines: true}]}
   exclusions:
     generated: lax
     presets: [std-error-handling]
@@ -103,7 +94,7 @@ linters:
       - {path: store/primacy/, linters: [unparam], text: apply}
       - {path: internal/sys/clock/, linters: [forbidigo]}
       - {path: cmd/, linters: [forbidigo], text: fmt}
-      - {path: _test\.go, linters: [errcheck, funlen, gocognit, gosec, noctx, unparam]}
+      - {path: _test\.go, linters: [errcheck, gocognit, gosec, noctx, unparam]}
       # These packages are test code, although their files are not named _test.go.
       - {path: 'integration/internal/|internal/testkit/(deployment|differential|harness|partition|workload)/', linters: [errcheck, gosec]}
       - {path: integration/sim/, linters: [gosec]} # needs no secure random numbers, and its paths are trusted

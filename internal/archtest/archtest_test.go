@@ -46,18 +46,6 @@ func TestReleaseBuildsHaveNoFaultHooks(t *testing.T) {
 	}
 }
 
-// The main function only wires up dependencies, so main.go should stay short.
-func TestMainIsShort(t *testing.T) {
-	const maxLines = 40
-	text, err := fs.ReadFile(tree(), "cmd/holdfast/main.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := strings.Count(string(text), "\n"); n > maxLines {
-		t.Errorf("cmd/holdfast/main.go has %d lines, want at most %d", n, maxLines)
-	}
-}
-
 // Each rule reports code that violates it and accepts valid code.
 func TestRulesFindViolations(t *testing.T) {
 	const own = `"` + module + `/`

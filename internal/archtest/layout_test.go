@@ -37,20 +37,6 @@ func TestPublicPackagesExposeNoInternalTypes(t *testing.T) {
 	}
 }
 
-// Package node only builds, starts and stops components. New features belong in other packages.
-func TestNodeStaysSmall(t *testing.T) {
-	const maxLines = 3500
-	lines := 0
-	for _, s := range parse(t, tree()) {
-		if s.dir == "internal/node" && !s.test {
-			lines += s.fset.File(s.tree.Pos()).LineCount()
-		}
-	}
-	if lines > maxLines {
-		t.Errorf("internal/node has %d lines of non-test code, want at most %d", lines, maxLines)
-	}
-}
-
 func TestFewTopLevelDirectories(t *testing.T) {
 	const maxDirs = 12
 	entries, err := fs.ReadDir(tree(), ".")

@@ -190,7 +190,7 @@ func lengthOf(_ *store.Reader, e *store.Entry, _ none) resp.Value {
 
 // storeCollection stores a modified collection at key and records the event. e is the key's
 // existing entry, or nil. If the collection is empty, the key is removed instead.
-func storeCollection(tx *store.Tx, e *store.Entry, key []byte, t store.Type, b collection.Body, event string) { //nolint:revive // every argument varies between callers
+func storeCollection(tx *store.Tx, e *store.Entry, key []byte, t store.Type, b collection.Body, event string) {
 	switch {
 	case e != nil:
 		tx.Replace(e, store.CollectionValue(t, b))

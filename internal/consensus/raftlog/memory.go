@@ -54,7 +54,7 @@ type memorySnapshots struct {
 }
 
 // Create starts a new snapshot.
-func (s *memorySnapshots) Create(version raft.SnapshotVersion, index, term uint64, //nolint:revive // implements raft.SnapshotStore
+func (s *memorySnapshots) Create(version raft.SnapshotVersion, index, term uint64,
 	c raft.Configuration, configIndex uint64, _ raft.Transport,
 ) (raft.SnapshotSink, error) {
 	return &memorySink{store: s, meta: raft.SnapshotMeta{

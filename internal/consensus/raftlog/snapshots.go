@@ -62,7 +62,7 @@ func OpenSnapshots(raftDir string, key *seal.Key, log hclog.Logger) (*Snapshots,
 }
 
 // Create starts a new snapshot.
-func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //nolint:revive // implements raft.SnapshotStore
+func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64,
 	c raft.Configuration, configIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {
 	if s.dir == "" {

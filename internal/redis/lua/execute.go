@@ -15,7 +15,7 @@ func operand(r *[window]Value, constants []Value, x uint16) *Value {
 // covers the instructions executed since the previous one. The loop is a single function so that
 // its state stays in CPU registers. Operations that may call other functions are State methods.
 // They can reallocate the stack, so the loop reloads its state afterward.
-func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // a single loop is several times faster
+func (s *State) execute(t *thread) error { //nolint:gocognit,gocyclo // a single loop is several times faster
 	for {
 		f := &t.frames[len(t.frames)-1]
 		code, constants := f.function.proto.code, f.function.proto.constants
