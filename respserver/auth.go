@@ -46,8 +46,9 @@ type login struct {
 }
 
 // isValid reports whether the login is still valid for the given user set. As in Redis, a client
-// stays logged in when its password changes or its user is disabled. However, the login is invalid
-// if the user was deleted and re-created, or if the password was already outdated at login.
+// stays logged in when a command changes its password or disables its user. However, the login is
+// checked again if the user was re-created or edited in the config files, or if the node's users
+// were stale at login.
 func (l *login) isValid(users *acl.Users) bool {
 	u := users.Find(l.name)
 	if u == nil || users.IsInterim() {

@@ -50,6 +50,12 @@ func initialUsers() *acl.Users { return acl.NewUsers(acl.Default()) }
 func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.Users, error) {
 	after := make([]*acl.User, 0, before.Len()+len(changes))
 	changed := make(map[string]bool, len(changes))
+
+	// A user from the config files counts as newly created, so its clients stay logged in only if
+	// their passwords are still valid. On Redis, the restart that applies an edit disconnects them.
+	// CreatedAt is local to the node, so this does not depend on the apply level.
+	fromFiles := slices.ContainsFunc(changes, func(c SharedChange) bool { return c.ID == ConfigID })
+
 	for i := range changes {
 		id := changes[i].ID
 		if id.Kind != SharedUser {
@@ -64,7 +70,7 @@ func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.U
 				return nil, err
 			}
 			created := rec.Version
-			if old := before.Find(id.Name); old != nil {
+			if old := before.Find(id.Name); old != nil && !fromFiles {
 				created = old.CreatedAt()
 			}
 			after = append(after, u.WithCreatedAt(created))

@@ -48,7 +48,8 @@ from its first master. There are two ways to change one:
 - **Edit it on every node and restart the nodes one at a time.** The edit takes effect when the last
   member, read replicas included, has restarted with the same value. A line that is removed everywhere
   deletes the user or policy, or restores the default. A member that is down delays the edit until it
-  returns; if it is gone for good, use one of the commands below.
+  returns or is removed. Replacing the hosts works like restarting them, unless only one member
+  remains; in that case, use one of the commands below.
 - **Run CONFIG SET, ACL SETUSER or SESSION POLICY** once. The change survives restarts, until that
   directive, user or policy is edited on every node.
 

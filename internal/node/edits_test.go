@@ -99,6 +99,61 @@ func TestRollingRestartAppliesEdits(t *testing.T) {
 	}
 }
 
+// P7: Credentials that are deleted from the files while a node is down stop working, even on open
+// connections, once that node has been rebuilt or removed.
+func TestEditTakesEffectWithoutTheLastRestart(t *testing.T) {
+	t.Parallel()
+	const edited = "user app on >kept +ping\n"
+
+	for name, finish := range map[string]func(t *testing.T, all []*member){
+		"rebuilt": func(t *testing.T, all []*member) {
+			t.Helper()
+			all[2].cfg.Dir, all[2].cfg.Users = t.TempDir(), all[0].cfg.Users
+			all[2].start()
+		},
+		"removed": func(t *testing.T, all []*member) {
+			t.Helper()
+			testkit.Eventually(t, soon, "RAFT REMOVE", func() error {
+				_, err := all[0].do("RAFT", "REMOVE", "n3")
+				if err != nil {
+					_, err = all[1].do("RAFT", "REMOVE", "n3")
+				}
+				return err
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			all := trio(t, nil)
+			for _, m := range all {
+				m.restartWith("user app on >kept >leaked +ping\nuser leaver on >left +ping\n")
+			}
+			testkit.Eventually(t, soon, "the users exist", func() error {
+				_, err := all[0].do("AUTH", "leaver", "left")
+				return err
+			})
+
+			all[2].halt()
+			all[0].restartWith(edited)
+			all[1].restartWith(edited)
+			all[0].waitStatus(`n1 and n2 differs from the cluster's in user "app" and user "leaver"`)
+			leaked, leaver := all[0].login("app", "leaked"), all[0].login("leaver", "left")
+
+			finish(t, all)
+			testkit.Eventually(t, soon, "the user is deleted", func() error {
+				return testkit.Check(all[0].node.state.Users().Find("leaver") == nil, "it still exists")
+			})
+			if _, err := leaver.Do("PING"); err == nil {
+				t.Error("the deleted user is still connected")
+			}
+			if _, err := leaked.Do("PING"); err == nil {
+				t.Error("the client with the deleted password is still connected")
+			}
+			all[0].login("app", "kept")
+		})
+	}
+}
+
 // What CONFIG REWRITE and ACL SAVE write is not an edit, so a restart does not undo later commands.
 // Nor is it an edit if a flag still overrides the rewritten line.
 func TestSavedFilesAreNotEdits(t *testing.T) {

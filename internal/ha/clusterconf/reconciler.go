@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/consensus/roster"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -48,7 +49,25 @@ type Reconciler struct {
 	current atomic.Pointer[inputs] // nil while the node is catching up
 	changed chan struct{}
 	cached  atomic.Pointer[comparison]
-	saving  sync.Mutex // serializes updates to files
+	saving  sync.Mutex    // serializes updates to files
+	recent  recentMembers // owned by the goroutine that calls Refresh
+}
+
+// rejoinGrace is how long a removed member's files still count. A member that has lost its disk is
+// removed and then added again, and the others must not overrule its files in between.
+const rejoinGrace = 3 * time.Second
+
+// recentMembers maps node IDs to the clock.Mono time at which they were last seen to be members.
+type recentMembers map[string]time.Duration
+
+// update records the current members, and returns the sorted IDs of the nodes whose files count.
+func (m recentMembers) update(members []roster.Member, now time.Duration) []string {
+	for _, member := range members {
+		m[member.ID] = now
+	}
+	maps.DeleteFunc(m, func(_ string, seen time.Duration) bool { return now-seen > rejoinGrace })
+
+	return slices.Sorted(maps.Keys(m))
 }
 
 // files describes this node's configuration. It is immutable.
@@ -83,7 +102,7 @@ type comparison struct {
 
 // New returns a Reconciler.
 func New(cfg Config) *Reconciler {
-	r := &Reconciler{cfg: cfg, changed: make(chan struct{}, 1)}
+	r := &Reconciler{cfg: cfg, changed: make(chan struct{}, 1), recent: recentMembers{}}
 	r.files.Store(&files{digests: cfg.Files.digests(), saved: map[Item]bool{}})
 	return r
 }
@@ -92,7 +111,7 @@ func New(cfg Config) *Reconciler {
 // which must be the leader.
 func (r *Reconciler) Seed(ctx context.Context, execute func(context.Context, []string) error) error {
 	own := r.files.Load().digests
-	record, edited := Record{}.Report(r.cfg.Self, own, []string{r.cfg.Self})
+	record, edited := Record{}.Report(r.cfg.Self, own, nil, []string{r.cfg.Self})
 	op := r.cfg.Files.edits(edited)
 	op.Record = record.Encode()
 	return r.commit(ctx, op, execute)
@@ -101,14 +120,14 @@ func (r *Reconciler) Seed(ctx context.Context, execute func(context.Context, []s
 // Refresh must be called after every role refresh, from a single goroutine. It does not block.
 func (r *Reconciler) Refresh(v *raftnode.View, loading bool) {
 	next := inputs{stored: r.stored(), cluster: r.Cluster(), files: r.files.Load()}
-	for _, m := range v.Members {
-		next.members = append(next.members, m.ID)
-	}
-	slices.Sort(next.members)
-	switch last := r.current.Load(); {
-	case loading || next.stored.Version == 0 || !slices.Contains(next.members, r.cfg.Self):
+	_, member := roster.Find(v.Members, r.cfg.Self)
+	if loading || next.stored.Version == 0 || !member {
 		r.current.Store(nil)
-	case last == nil || !last.equal(&next):
+		return
+	}
+
+	next.members = r.recent.update(v.Members, clock.Mono())
+	if last := r.current.Load(); last == nil || !last.equal(&next) {
 		r.current.Store(&next)
 		wake.Notify(r.changed)
 	}
@@ -161,7 +180,7 @@ func (r *Reconciler) reconcile(ctx context.Context, in *inputs) (settled bool, e
 	if err != nil {
 		return false, err
 	}
-	record, edited := record.Report(r.cfg.Self, in.files.digests, in.members)
+	record, edited := record.Report(r.cfg.Self, in.files.digests, in.cluster.digests(), in.members)
 	edited = slices.DeleteFunc(edited, func(item Item) bool { return in.files.saved[item] })
 	op := r.cfg.Files.edits(edited)
 	if op.Version, op.Record = in.stored.Version, record.Encode(); op.Record == in.stored.Contents {
@@ -233,6 +252,10 @@ func (r *Reconciler) compare() *comparison {
 	c := r.cached.Load()
 	if c == nil || c.of != in {
 		record, _ := Decode(in.stored.Contents) // Run reports the error
+		if record.Members != nil {
+			record.Members[r.cfg.Self] = in.files.digests // even if the report has not been committed
+		}
+
 		cluster := in.cluster.digests()
 		c = &comparison{of: in, list: record.Differences(cluster, in.members)}
 		for _, item := range differing(in.files.digests, cluster) {

@@ -23,8 +23,9 @@ type Record struct {
 }
 
 // Report returns the record after member self has reported that its files specify own, and the
-// items that must be set to self's values in the same step. members lists the cluster's members.
-func (r Record) Report(self string, own Digests, members []string) (next Record, edited []Item) {
+// items that must be set to self's values in the same step. cluster holds the values in effect, and
+// members lists the cluster's members.
+func (r Record) Report(self string, own, cluster Digests, members []string) (next Record, edited []Item) {
 	next = Record{Baseline: Digests{}, Members: map[string]Digests{self: own}}
 	maps.Copy(next.Baseline, r.Baseline)
 	for _, id := range members {
@@ -32,14 +33,22 @@ func (r Record) Report(self string, own Digests, members []string) (next Record,
 			next.Members[id] = files
 		}
 	}
+
 	before, reported := r.Members[self]
 	for _, item := range differing(r.Baseline, own) {
 		if len(next.having(item, own[item], members)) < len(members) {
 			continue
 		}
+
+		// A sole survivor may have outlived the members that contradicted its outdated files. The
+		// baseline stays, so Differences keeps listing the item until a second member confirms it.
+		unconfirmed := len(members) == 1 && reported && before[item] == own[item]
+		if unconfirmed && own[item] != cluster[item] {
+			continue
+		}
+
 		next.Baseline.set(item, own[item])
-		// Outdated nodes do not become right by outliving the members that contradicted them.
-		if !reported || before[item] != own[item] {
+		if !unconfirmed {
 			edited = append(edited, item)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/roster"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 )
 
@@ -38,7 +39,7 @@ func (m *model) do(t *testing.T, step string) {
 		if m.down[id] {
 			continue
 		}
-		next, edited := m.record.Report(id, m.digests(m.files[id]), m.members())
+		next, edited := m.record.Report(id, m.digests(m.files[id]), m.digests(m.value), m.members())
 		if len(edited) > 0 {
 			m.value = m.files[id]
 		}
@@ -78,9 +79,13 @@ func TestEditsNeedAllMembers(t *testing.T) {
 		{"outdated sole survivor", "n3=old n1! n2! -n1 -n2 n3=old", "a", "[n3] []"},
 		{"sole survivor edited", "n3=old -n1 -n2 n3=b", "b", ""},
 		{"member down", "n3! n1=b n2=b", "a", "[n1 n2] [n3]"},
-		{"member removed", "n3! n1=b n2=b -n3", "a", "[n1 n2] []"},
-		{"only current node wiped", "n1=b n2=b n3=b n1=a n2=a n3! -n3 n3=b", "b", "[n1 n2] []"},
-		{"all members replaced", "n4=b n5=b n6=b -n1 -n2 -n3", "a", "[n4 n5 n6] []"},
+		{"member removed", "n3! n1=b n2=b -n3", "b", ""},
+		{"member rebuilt", "n3! n1= n2= -n3 n3=", "", ""},
+		{"all members replaced", "n4=b n5=b n6=b -n1 -n2 -n3", "b", ""},
+		{"image rolled back", "n1=b n2=b n3=b n4=a -n1 n5=a -n2 n6=a -n3", "a", ""},
+		{"sole survivor lacks the user", "n3= -n1 -n2 n3=", "a", "[n3] []"},
+		{"sole survivor confirmed by a member", "n3= -n1 -n2 n4=", "", ""},
+		{"sole survivor confirmed by a command", "n3=b -n1 -n2 set=b n3=a", "a", ""},
 	} {
 		m := &model{item: Item{User, "app"}, files: map[string]string{}, down: map[string]bool{}}
 		for step := range strings.FieldsSeq("n1=a n2=a n3=a " + tc.steps) {
@@ -96,11 +101,58 @@ func TestEditsNeedAllMembers(t *testing.T) {
 	}
 }
 
+// After any sequence of restarts, additions and removals, a file that differs from the cluster is
+// reported, and the value on which two or more members agree is in effect.
+func TestFilesAreAppliedOrReported(t *testing.T) {
+	steps := strings.Fields("n1= n1=a n1=b n2= n2=a n2=b n3= n3=a n3=b -n1 -n2 -n3")
+	seen := map[string]bool{}
+
+	for queue := []string{"n1=a"}; len(queue) > 0; queue = queue[1:] {
+		history := queue[0]
+		m := &model{item: Item{User, "app"}, files: map[string]string{}, down: map[string]bool{}}
+		for step := range strings.FieldsSeq(history) {
+			m.do(t, step)
+		}
+
+		state := fmt.Sprint(m.record, m.value)
+		if seen[state] || len(m.files) == 0 {
+			continue
+		}
+		seen[state] = true
+
+		values := slices.Compact(slices.Sorted(maps.Values(m.files)))
+		applied := slices.Equal(values, []string{m.value})
+		reported := len(m.record.Differences(m.digests(m.value), m.members())) > 0
+		agreed := len(values) == 1 && len(m.files) > 1
+		if applied == reported || agreed && !applied {
+			t.Fatalf("%s: value %q, difference reported: %v", history, m.value, reported)
+		}
+
+		for _, step := range steps {
+			queue = append(queue, history+" "+step)
+		}
+	}
+}
+
+// Outdated members do not get their way while the only current one is being rebuilt.
+func TestRemovedMemberCountsUntilItCouldHaveRejoined(t *testing.T) {
+	members := []roster.Member{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
+	recent := recentMembers{}
+	recent.update(members, 0)
+
+	if got := recent.update(members[:2], rejoinGrace); len(got) != 3 {
+		t.Errorf("members during the grace period: %v", got)
+	}
+	if got := recent.update(members[:2], rejoinGrace+1); len(got) != 2 {
+		t.Errorf("members after the grace period: %v", got)
+	}
+}
+
 // A member that has not reported does not count as one whose files lack the item.
 func TestSilentMemberDelaysRemoval(t *testing.T) {
 	files := Digests{{User, "app"}: "a"}
 	r := Record{Baseline: files, Members: map[string]Digests{"n1": files}}
-	if _, edited := r.Report("n1", Digests{}, []string{"n1", "n2"}); len(edited) > 0 {
+	if _, edited := r.Report("n1", Digests{}, files, []string{"n1", "n2"}); len(edited) > 0 {
 		t.Errorf("applied %v", edited)
 	}
 }
@@ -109,7 +161,7 @@ func TestSilentMemberDelaysRemoval(t *testing.T) {
 func TestItemsAreIndependent(t *testing.T) {
 	memory := Item{Directive: "maxmemory"}
 	r := Record{Members: map[string]Digests{"n2": {defaultUser: "new", memory: "2"}}}
-	_, edited := r.Report("n1", Digests{defaultUser: "new", memory: "1"}, []string{"n1", "n2"})
+	_, edited := r.Report("n1", Digests{defaultUser: "new", memory: "1"}, nil, []string{"n1", "n2"})
 	if !slices.Equal(edited, []Item{defaultUser}) {
 		t.Errorf("applied %v", edited)
 	}

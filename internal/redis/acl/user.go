@@ -54,7 +54,8 @@ func (u *User) Name() string { return u.name }
 func (u *User) Enabled() bool { return u.on }
 
 // CreatedAt returns the number of the cluster operation that created the user, or 0. The number
-// distinguishes the user from an earlier, deleted user with the same name.
+// distinguishes the user from an earlier one with the same name, which was deleted or was replaced
+// by an edit of the config files. It is not part of the replicated state.
 func (u *User) CreatedAt() uint64 { return u.createdAt }
 
 // WithCreatedAt returns a copy of u whose CreatedAt is the given operation number.
