@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/bootstrap"
@@ -43,6 +44,8 @@ type Node struct {
 	slotMap    *slotmap.State // the last state seen by Applied
 	rewriteMu  sync.Mutex     // held while configuration files are written
 	settingsMu sync.Mutex     // held while replicated settings change
+
+	fileCheck atomic.Pointer[fileCheck] // nil unless watchFiles has found a config file
 }
 
 // serve runs the node until ctx is canceled or a component fails, and then closes it. It returns a
@@ -94,7 +97,7 @@ func open(cfg *Config) (_ *Node, err error) {
 // assemble builds the last stage, which changes roles and reports on all other components.
 func (n *Node) assemble(s *servers, ext Extensions) error {
 	controller, handovers, memberSync := s.newFailover()
-	status := s.newMonitor(handovers)
+	status := s.newMonitor(handovers, n)
 	manager := membership.New(membership.Config{
 		Settings: s.settings, Raft: s.raft, FSM: s.fsm, Members: s.members, Roles: s.roles,
 		Handovers: handovers, Log: s.log, RemoveOnMaster: n.requestRemoval,
@@ -170,6 +173,7 @@ func (n *Node) startComponents(g *group) {
 	g.start("member sync", n.memberSync.Run)
 	g.start("waiters", n.reapWaiters)
 	g.start("configuration", n.reconciler.Run)
+	g.start("config files", n.watchFiles)
 	g.start("scripts", n.precompileScripts)
 	g.start("imports", n.importer.Run)
 	g.start("shard links", n.mesh.Run)

@@ -52,11 +52,7 @@ func (n *Node) rewritten(cluster clusterconf.Values) {
 // rereadFiles returns what this node's config file and ACL file specify now. It returns false if
 // they cannot be read, or if the node has no config file.
 func (n *Node) rereadFiles() (clusterconf.Values, bool) {
-	c, err := n.settings.Config().Reload()
-	var configured users.Configured
-	if err == nil {
-		configured, err = users.Read(c)
-	}
+	c, configured, err := n.loadFiles()
 	if err != nil {
 		n.log.Debug("failed to reread the configuration", "err", err)
 		return clusterconf.Values{}, false

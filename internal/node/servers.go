@@ -194,13 +194,14 @@ func (s dataSource) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 	return s.relay.Expire(ctx, keys)
 }
 
-func (s *servers) newMonitor(handovers *failover.Handovers) *monitor.Monitor {
+func (s *servers) newMonitor(handovers *failover.Handovers, later *Node) *monitor.Monitor {
 	return monitor.New(monitor.Config{
 		Settings: s.settings, Clock: s.clock, Log: s.log, Started: s.started, Latency: s.latency,
 		Store: s.state, FSM: s.fsm, Proposer: s.proposer, Raft: s.raft, CrashLoop: s.crashLoop, Digests: s.digests,
 		Roles: s.roles, Relay: s.relay, Discovery: s.discovery, Members: s.members, Advertiser: s.advertiser,
 		SettingsCheck: s.settingsCheck, Reconciler: s.reconciler, WallClocks: s.wallClocks, Replication: s.replication,
 		Importer: s.importer, Upstream: s.upstream, Backups: s.backups, Memory: s.memory, Requests: s.requests,
+		Unapplied: later.unappliedSettings, SecretDiffers: later.secretDiffers,
 		Certs: &s.certs, Saves: s.snapshots.Status, FailedHandshakes: s.sockets.failedHandshakes,
 		Data: s.data, Sentinel: s.sentinel, Handovers: handovers, Unresolved: s.peerNames.Failing, Mesh: s.mesh,
 	})

@@ -177,7 +177,7 @@ func (n *Node) tuneServers(c *config.Config) {
 
 func (s *services) tunings(c *config.Config) (data, sentinel respserver.RuntimeConfig) {
 	data, sentinel = tuning(c), tuning(c)
-	sentinel.Users = s.users.Sentinel(c.SentinelRequirePass)
+	sentinel.Users = s.configuredUsers.Sentinel(c.SentinelRequirePass)
 	data.MaxClients, sentinel.MaxClients = limits.SplitClients(c.MaxClients, s.files)
 	data.Protected, sentinel.Protected = c.ProtectedMode, c.SentinelProtected
 	data.CertificateUser, sentinel.CertificateUser = c.TLS.AuthClientsUser, c.SentinelPortTLS().AuthClientsUser

@@ -54,7 +54,8 @@ func openReplica(b *base, args *Config, later *Node) (*replica, error) {
 	fsm := b.newFSM(crashLoop, args.Harness, later)
 	snapshots := monitor.NewSnapshots(b.clock, fsm)
 	wallClocks := registry.NewWallClocks(b.log, cfg.NodeID, b.clock, fsm, func() probe.Clocks { return later.raft.Clocks() })
-	check := registry.NewSettingsCheck(b.log, b.members, func() string { return later.raft.Secret() })
+	check := registry.NewSettingsCheck(b.log, b.members, func() string { return later.raft.Secret() },
+		b.configuredUsers.Sentinel(""), b.certs.Authorities)
 	c := b.clusterConfig(fsm, args, later)
 	peerNames := dnscache.New(dnscache.Config{
 		Lookup: net.DefaultResolver.LookupNetIP, Dial: new(net.Dialer).DialContext, Watched: later.peerAddrs, Log: b.log,

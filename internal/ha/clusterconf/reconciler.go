@@ -325,6 +325,25 @@ func (r *Reconciler) Saved(written, reread Values) {
 	r.save(written, reread, func(Item) bool { return true })
 }
 
+// maxObserved limits the result of Observe, which is sent to other nodes.
+const maxObserved = 16
+
+// Observe records that the files now specify reread, and names up to maxObserved edits that await a
+// restart. A line that merely catches up with a command needs no restart, and deleting that line
+// later is an edit. Observe does nothing while the node is catching up.
+func (r *Reconciler) Observe(reread Values) (unapplied []string) {
+	if r.current.Load() == nil {
+		return nil
+	}
+	r.Saved(r.Cluster(), reread)
+
+	edited := differing(r.files.Load().digests, reread.digests())
+	for _, item := range edited[:min(len(edited), maxObserved)] {
+		unapplied = append(unapplied, item.String())
+	}
+	return unapplied
+}
+
 // SavedUsers is like Saved, but for the users alone, which were copied from or to the ACL file.
 func (r *Reconciler) SavedUsers(cluster, reread *acl.Users) {
 	r.save(Values{Users: cluster}, Values{Users: reread}, func(item Item) bool { return item.Directive == User })

@@ -12,6 +12,8 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/ha/status"
+	"github.com/holdfast/holdfast/internal/redis/acl"
 )
 
 // SettingsCheck detects configuration drift. Some per-node settings should be equal on all nodes,
@@ -22,31 +24,38 @@ type SettingsCheck struct {
 	registry *Registry
 	secret   func() string // returns the cluster secret, or ""
 
+	sentinelUsers *acl.Users
+	authorities   func() string
+
 	lastHashes atomic.Pointer[hashCache]
 	// mismatches maps setting names to the peers that have a different value. It is never nil, and
 	// is replaced only by Compare.
 	mismatches atomic.Pointer[map[string][]string]
 }
 
-// NewSettingsCheck returns a SettingsCheck.
-func NewSettingsCheck(log *slog.Logger, r *Registry, secret func() string) *SettingsCheck {
-	s := &SettingsCheck{log: log, registry: r, secret: secret}
+// NewSettingsCheck returns a SettingsCheck. authorities identifies the CAs that this node trusts.
+func NewSettingsCheck(log *slog.Logger, r *Registry, secret func() string,
+	sentinelUsers *acl.Users, authorities func() string,
+) *SettingsCheck {
+	s := &SettingsCheck{log: log, registry: r, secret: secret, sentinelUsers: sentinelUsers, authorities: authorities}
 	s.mismatches.Store(new(map[string][]string))
 	return s
 }
 
 type hashCache struct {
-	config *config.Config
-	secret string
-	byName map[string]string
+	config      *config.Config
+	secret      string
+	authorities string
+	byName      map[string]string
 }
 
 // Hashes returns the hashes of this node's current settings, by name.
 func (s *SettingsCheck) Hashes() map[string]string {
-	c, secret := s.registry.settings.Config(), s.secret()
+	c, secret, authorities := s.registry.settings.Config(), s.secret(), s.authorities()
 	h := s.lastHashes.Load()
-	if h == nil || h.config != c || h.secret != secret {
-		h = &hashCache{c, secret, hashCommon(c, secret)}
+	if h == nil || h.config != c || h.secret != secret || h.authorities != authorities {
+		access := append(AccessSettings(c, s.sentinelUsers), Group("trusted CAs", authorities))
+		h = &hashCache{c, secret, authorities, hashCommon(c, secret, access...)}
 		s.lastHashes.Store(h)
 	}
 	return h.byName
@@ -55,7 +64,7 @@ func (s *SettingsCheck) Hashes() map[string]string {
 // hashCommon hashes the settings that should be equal on all nodes. The hashes are keyed with the
 // cluster secret, so that an eavesdropper cannot brute-force passwords. It returns nil if there is
 // no secret.
-func hashCommon(c *config.Config, secret string) map[string]string {
+func hashCommon(c *config.Config, secret string, access ...config.Setting) map[string]string {
 	if secret == "" {
 		return nil
 	}
@@ -66,7 +75,7 @@ func hashCommon(c *config.Config, secret string) map[string]string {
 		return hex.EncodeToString(mac.Sum(nil)[:size])
 	}
 	byName := map[string]string{secretKey: hash("")}
-	for _, setting := range c.Common() {
+	for _, setting := range append(c.Common(), access...) {
 		byName[setting.Name] = hash(setting.Name + "\x00" + setting.Value)
 	}
 	return byName
@@ -79,6 +88,18 @@ const secretKey = ""
 
 // Mismatched returns the sorted names of the settings that differ on at least one peer.
 func (s *SettingsCheck) Mismatched() []string { return slices.Sorted(maps.Keys(*s.mismatches.Load())) }
+
+// Annotate adds to each node of c the settings in which it differs from this node.
+func (s *SettingsCheck) Annotate(c *status.Cluster) {
+	mismatches := *s.mismatches.Load()
+	for _, name := range slices.Sorted(maps.Keys(mismatches)) {
+		for _, id := range mismatches[name] {
+			if n := c.Find(id); n != nil {
+				n.Health.Mismatched = append(n.Health.Mismatched, name)
+			}
+		}
+	}
+}
 
 // Compare checks this node's settings against the peers', and logs any changes.
 // It must not be called concurrently.

@@ -7,7 +7,9 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/probe"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -27,7 +29,8 @@ func TestMissingHashesAreNotCompared(t *testing.T) {
 		}
 		return text
 	}
-	check := NewSettingsCheck(slog.New(slog.DiscardHandler), New(nil, config.NewSettings(with("a")), nil), func() string { return "s" })
+	check := NewSettingsCheck(slog.New(slog.DiscardHandler), New(nil, config.NewSettings(with("a")), nil), func() string { return "s" },
+		acl.NewUsers(), func() string { return "" })
 	for _, step := range []struct {
 		what    string
 		info    []byte
@@ -56,5 +59,17 @@ func TestHashesDependOnSecret(t *testing.T) {
 	ours, theirs := hashCommon(c, "s"), hashCommon(c, "another")
 	if ours["master-name"] == theirs["master-name"] || ours["master-name"] == ours["sentinel-requirepass"] {
 		t.Errorf("hashes collide: %v; with a different secret: %v", ours, theirs)
+	}
+}
+
+// A record that exceeds probe.MaxInfo is not sent, so the hashes must leave room for host names.
+func TestHashesLeaveRoomInTheRecord(t *testing.T) {
+	text := func() string { return "s" }
+	r := New(nil, config.NewSettings(config.Default()), nil)
+	check := NewSettingsCheck(slog.New(slog.DiscardHandler), r, text, acl.NewUsers(), text)
+
+	encoded, err := json.Marshal(check.Hashes())
+	if err != nil || len(encoded) > probe.MaxInfo*3/8 {
+		t.Errorf("the hashes take %d bytes (%v)", len(encoded), err)
 	}
 }

@@ -1,6 +1,9 @@
 package status
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // ConfigDifference is a cluster-wide directive, user or session policy for which a node's
 // configuration specifies another value than the cluster has. It never includes a value.
@@ -61,12 +64,40 @@ func (c *Cluster) configWarnings() (list []Verdict) {
 		}
 	}
 	for _, group := range groups {
-		names := settings[group]
-		if more := len(names) - maxSettingsNamed; more > 0 {
-			names = append(names[:maxSettingsNamed], fmt.Sprint(more, " more"))
-		}
-		advice := fmt.Sprintf("The configuration of %s differs from the cluster's in %s. %s", group[0], joinNames(names, "and"), group[1])
+		advice := fmt.Sprintf("The configuration of %s differs from the cluster's in %s. %s", group[0], nameSettings(settings[group]), group[1])
 		list = append(list, Verdict{Healthy, printable(advice), "settings-mismatch"})
 	}
 	return list
+}
+
+// nodeSettingWarnings returns warnings about settings that await a restart or differ between nodes.
+func (c *Cluster) nodeSettingWarnings() (list []Verdict) {
+	// Nodes with the same list of settings share a warning.
+	warn := func(settings func(*Node) []string, advise func(nodes, names string) string) {
+		for i := range c.Nodes {
+			names := settings(&c.Nodes[i])
+			ids := c.nodeIDs(func(n *Node) bool { return slices.Equal(settings(n), names) })
+			if len(names) > 0 && ids[0] == c.Nodes[i].ID {
+				advice := advise(joinNames(ids, "and"), nameSettings(names))
+				list = append(list, Verdict{Healthy, printable(advice), "settings-mismatch"})
+			}
+		}
+	}
+
+	warn(func(n *Node) []string { return n.Health.Unapplied }, func(nodes, names string) string {
+		return fmt.Sprintf("The files of %s specify settings that are not in effect: %s. "+
+			"Correct the files, or restart one node at a time to apply them.", nodes, names)
+	})
+	warn(func(n *Node) []string { return n.Health.Mismatched }, func(nodes, names string) string {
+		return fmt.Sprintf("The settings of %s differ from those of %s in %s. "+
+			"Configure all nodes alike.", nodes, c.ReportedBy, names)
+	})
+	return list
+}
+
+func nameSettings(names []string) string {
+	if more := len(names) - maxSettingsNamed; more > 0 {
+		names = append(slices.Clone(names[:maxSettingsNamed]), fmt.Sprint(more, " more"))
+	}
+	return joinNames(names, "and")
 }

@@ -62,6 +62,7 @@ func (p *Policy) condition() Condition {
 // affect the verdict, because procedures such as a rolling upgrade wait for a healthy cluster.
 func (c *Cluster) warnings() []Verdict {
 	list := append([]Verdict{}, c.configWarnings()...)
+	list = append(list, c.nodeSettingWarnings()...)
 	for i := range c.Policies {
 		switch p := &c.Policies[i]; {
 		case p.unreadable():

@@ -108,6 +108,10 @@ type Health struct {
 	Unresolved []string `json:"unresolved,omitempty"`
 	// Config lists the differences between the node's configuration and the cluster's.
 	Config []ConfigDifference `json:"config-differing,omitempty"`
+	// Unapplied names the settings in the node's files that await a restart.
+	Unapplied []string `json:"config-unapplied,omitempty"`
+	// Mismatched names the per-node settings that should equal the reporting node's, but do not.
+	Mismatched []string `json:"config-mismatched,omitempty"`
 
 	Standbys []StandbyLink `json:"standbys"` // standby clusters that replicate from this node
 }

@@ -31,9 +31,7 @@ func (c Configured) Data(password string) *acl.Users { return c.data.with(passwo
 
 // Sentinel returns the Sentinel port's users, which are never replicated. password is the value of
 // sentinel-requirepass.
-func (u *Manager) Sentinel(password string) *acl.Users {
-	return u.cfg.Configured.sentinel.with(password)
-}
+func (c Configured) Sentinel(password string) *acl.Users { return c.sentinel.with(password) }
 
 func dataUsers(c *config.Config) (userList, error) {
 	return readUsers(c.Users, c.ACLFile, c.ACLPubSubDefault == config.AllChannels)

@@ -59,6 +59,11 @@ type Config struct {
 	WallClocks    *registry.WallClocks
 	Replication   registry.Replication
 
+	// Unapplied names the settings in this node's files that await a restart.
+	Unapplied func() []string
+	// SecretDiffers reports whether this node is configured with another secret than the cluster's.
+	SecretDiffers func() bool
+
 	Mesh     *mesh.Mesh
 	Importer *importer.Importer
 	Upstream *psyncserver.Server

@@ -199,6 +199,7 @@ func (m *Monitor) queryStatus(ctx context.Context) *status.Cluster {
 		c.Policies = status.DescribePolicies(m.StoreStats().Sessions)
 	}
 	m.cfg.Reconciler.Annotate(c)
+	m.cfg.SettingsCheck.Annotate(c)
 	c.Sharding = m.Sharding()
 	c.Verdict = c.Judge()
 	return c
@@ -279,7 +280,8 @@ func (m *Monitor) selfStatus() *response {
 		Health: status.Health{Low: disk.Low, DiskHung: disk.Hung, Blocked: v.Local.Blocked, Differs: m.cfg.Digests.Stats().Differs, Paused: m.cfg.CrashLoop.PausedBefore()},
 	}}
 	s.Node.ReadReplica, s.Node.Health.SlowSync = m.cfg.Settings.Config().ReadReplica, disk.SlowSync.Milliseconds()
-	if m.cfg.Raft.SecretDiffers() {
+	s.Node.Health.Unapplied = m.cfg.Unapplied()
+	if m.cfg.SecretDiffers() {
 		s.Node.Health.Config = []status.ConfigDifference{status.SecretDifference(m.cfg.Settings.Config().ClusterSecret == "")}
 	}
 	if disk.Free > 0 || disk.Low {

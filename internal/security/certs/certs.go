@@ -43,6 +43,11 @@ type Reloader struct {
 	log     *slog.Logger
 	current atomic.Pointer[set]
 
+	// removedCA is set once a CA has been removed from the files. Its certificates keep their open
+	// connections, and peers may use them during the overlap period. A restart ends both.
+	removedCA atomic.Bool
+	unusable  atomic.Bool // the last reload failed
+
 	mu struct {
 		sync.Mutex               // serializes reloads
 		failed     error         // why the files on disk are unusable, or nil
@@ -90,10 +95,14 @@ func (k *Reloader) Reload() {
 	now := k.clock.Boot()
 	last := k.current.Load()
 	next, err := load(k.options())
+	k.unusable.Store(err != nil)
 	switch {
 	case err != nil:
 		k.reportFailure(err)
 	case next.sum != last.sum || next.from != last.from:
+		if slices.ContainsFunc(last.trusted, func(id string) bool { return !slices.Contains(next.trusted, id) }) {
+			k.removedCA.Store(true)
+		}
 		next.previous, k.mu.replaced = last.withoutPrevious(), now
 		k.current.Store(next)
 		k.mu.failed, k.mu.warned = nil, 0

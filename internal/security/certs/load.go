@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -27,6 +28,7 @@ type set struct {
 	server, client pair
 	authorities    []*x509.Certificate
 	pool           *x509.CertPool // the CA certificates above, as a pool
+	trusted        []string       // IDs of the CAs above, sorted and without duplicates
 	signers        []string       // IDs of the CAs that signed the server certificate
 
 	clients, monitors *tls.Config
@@ -66,7 +68,11 @@ func load(u Options) (*set, error) {
 	}
 	for _, c := range s.authorities {
 		s.pool.AddCert(c)
+		s.trusted = append(s.trusted, caID(c))
 	}
+	slices.Sort(s.trusted)
+	s.trusted = slices.Compact(s.trusted)
+
 	s.signers = s.signersOf(&s.server)
 	sum.Sum(s.sum[:0])
 	return s, s.configure()

@@ -61,6 +61,32 @@ func (p *Ports) Reload(*config.Config) {
 	}
 }
 
+// Authorities returns a string that is equal on nodes whose ports trust the same CAs.
+func (p *Ports) Authorities() string {
+	var ports [2]string
+	for i, k := range []*Reloader{p.Data, p.Sentinel} {
+		if k != nil {
+			ports[i] = strings.Join(k.current.Load().trusted, ",")
+		}
+	}
+	return ports[0] + ";" + ports[1]
+}
+
+// Unapplied describes the changes to the certificate files that are not fully in effect.
+func (p *Ports) Unapplied() (changes []string) {
+	for _, k := range p.All() {
+		if k.removedCA.Load() {
+			changes = append(changes, "the removal of a CA")
+		}
+		if k.unusable.Load() {
+			changes = append(changes, "unusable certificates (see the log)")
+		}
+	}
+
+	slices.Sort(changes)
+	return slices.Compact(changes)
+}
+
 // Dialer returns a function that connects to another server's data port as a Redis replica would.
 // It uses TLS if TLS is enabled between nodes.
 func (p *Ports) Dialer(c *config.Config) func(ctx context.Context, network, addr string) (net.Conn, error) {
