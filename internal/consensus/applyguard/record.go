@@ -145,6 +145,9 @@ func (r *Record) addProcess(last Request) {
 	}
 }
 
+// Furthest returns the furthest position that the node has reached. Its entry is committed.
+func (r *Record) Furthest() Request { return r.furthest }
+
 // Fatal reports whether the node has crashed at least twice on Suspect.
 func (r *Record) Fatal() bool { return r.Crashes >= 2 }
 

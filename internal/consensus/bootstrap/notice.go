@@ -75,8 +75,18 @@ func (c *notice) addrs() (list []string) {
 var ErrSecondCluster = errors.New("another active cluster lists this node's address as a member, so this node must have lost its disk and bootstrapped a new cluster. " +
 	"To rejoin the original cluster, empty the data directory. To keep the new data, run RAFT REMOVE for the old member on the original cluster's master")
 
-// noticeSent records when the last notice was sent to a peer's address (clock.Mono).
-type noticeSent struct{ at atomic.Int64 }
+// noticeSent describes the last notice that was sent to a peer's address.
+type noticeSent struct {
+	at    atomic.Int64 // clock.Mono
+	empty atomic.Bool  // the recipient had an empty data directory
+}
+
+// FoundEmpty reports whether a node with an empty data directory is running at p's address.
+func (s *Server) FoundEmpty(p *roster.Peer) bool {
+	last := roster.State[noticeSent](p)
+	recent := clock.Mono()-time.Duration(last.at.Load()) < s.host.ContactWindow()
+	return recent && last.empty.Load() && !p.InContact()
+}
 
 // DialFailed sends a notice to a peer's address if the dial failed because the node there has a
 // different ID or does not recognize this node. It sends at most one notice per election timeout.
@@ -97,6 +107,7 @@ func (s *Server) DialFailed(ctx context.Context, p *roster.Peer, err error) {
 		s.host.Log.Debug("failed to notify the node at a member's address", "node", p.ID, "err", err)
 		return
 	}
+	last.empty.Store(found.stage == datadir.StageEmpty)
 	last.at.Store(int64(now))
 	if found.cluster != "" && datadir.BaseID(found.cluster) != own {
 		s.net.DialFailed(p, p.Address(), &peerconn.RejectedError{Verdict: peerconn.WrongCluster, Authenticated: true, Cluster: found.cluster})

@@ -25,6 +25,7 @@ const (
 	RunIDFile       = "run-id"
 	ApplyMarkerFile = "apply-marker"
 	SkippedFile     = "skipped.json"
+	LineageFile     = "lineage.json"
 )
 
 // Peer is the ID and address of a node.
@@ -137,6 +138,7 @@ func (d *directory) cleanUp() error {
 	return errors.Join(
 		os.MkdirAll(d.raftPath(), 0o700),
 		os.RemoveAll(filepath.Join(d.path, identityFile+".tmp")),
+		os.RemoveAll(filepath.Join(d.path, LineageFile+".tmp")),
 		raftlog.Clean(d.raftPath()),
 		durable.SyncTree(d.raftPath()))
 }
@@ -144,7 +146,7 @@ func (d *directory) cleanUp() error {
 // ownFiles lists everything that a node creates in its data directory.
 var ownFiles = map[string]bool{
 	lockFile: true, identityFile: true, secretFile: true, raftDir: true, reserveFile: true, lowSpaceFile: true,
-	RunIDFile: true, ApplyMarkerFile: true, SkippedFile: true,
+	RunIDFile: true, ApplyMarkerFile: true, SkippedFile: true, LineageFile: true,
 }
 
 // restrict removes group and other permissions from the node's files, which may have gained them

@@ -55,12 +55,12 @@ func reset(path string, prepare func(id, next *Identity) error) error {
 
 // clear removes all cluster state. It changes the identity, which carries the Left marker, last.
 func (d *directory) clear(id Identity) error {
-	if err := d.remove(raftDir); err != nil {
-		return err
+	for _, name := range []string{raftDir, secretFile, LineageFile} {
+		if err := d.remove(name); err != nil {
+			return err
+		}
 	}
-	if err := d.remove(secretFile); err != nil {
-		return err
-	}
+
 	if id.FormerCluster == "" {
 		return d.remove(identityFile)
 	}

@@ -28,6 +28,7 @@ const (
 	KindSecret    = "secret"  // a leader sends its secret set
 	KindNotice    = "call"    // one notice; accepted from nodes of any cluster
 	KindEntries   = "entries" // one request for old log entries
+	KindLineage   = "lineage" // one exchange of log histories; unknown to release 0.1.0
 )
 
 // RPCTimeout is how long a Raft RPC may go without progress.
@@ -171,11 +172,16 @@ func (n *Network) Admit(h peerconn.Hello) peerconn.Verdict {
 }
 
 // acceptsUnknown reports whether a node that is not in the roster may connect. Any authenticated
-// node may send membership requests and notices. Raft RPCs are accepted from any node of the
-// cluster, because a lagging node may not have the configuration that added the current leader.
-// Raft itself ignores candidates that are not members.
+// node may send membership requests and notices. Raft RPCs and log histories are accepted from any
+// node of the cluster, because a lagging node may not have the configuration that added the leader.
 func acceptsUnknown(h *peerconn.Hello, own string) bool {
-	return h.Kind == KindMember || h.Kind == KindNotice || h.Kind == KindRaft && own != "" && h.Cluster == own
+	switch h.Kind {
+	case KindMember, KindNotice:
+		return true
+	case KindRaft, KindLineage:
+		return own != "" && h.Cluster == own
+	}
+	return false
 }
 
 // Connect opens an authenticated connection to the node at addr. That node must have the given ID,

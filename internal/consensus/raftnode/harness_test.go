@@ -44,7 +44,7 @@ const establishing = "establish"
 
 func (m *machine) Apply(l *raft.Log) any {
 	defer m.applied.Store(l.Index)
-	if string(l.Data) == establishing {
+	if strings.HasPrefix(string(l.Data), establishing) {
 		m.established.Store(l.Term)
 		if m.notify != nil {
 			m.notify()
@@ -293,7 +293,8 @@ func (m *machine) establish(node *raftnode.Node, ended <-chan struct{}) {
 	for {
 		if v := node.View(); v.Local.RaftLeader && v.Term != term {
 			term = v.Term
-			node.Apply([]byte(establishing), time.Second)
+			// Like a real establishing entry, it is unique to the process.
+			node.Apply(fmt.Appendf(nil, "%s %016x", establishing, v.Process), time.Second)
 		}
 		select {
 		case <-ended:

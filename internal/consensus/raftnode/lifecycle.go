@@ -49,6 +49,10 @@ func (n *Node) start() {
 	n.host.Tasks.Go(func() { n.watch(n.host.Ctx) })
 	n.host.Tasks.Go(func() { n.store.Secrets.CheckConfigured(n.host.Ctx) })
 	n.host.Tasks.Go(func() { n.space.Run(n.host.Ctx, n.host.RefreshView, n.compaction.Reclaim) })
+	if !n.net.Closed() {
+		n.host.Tasks.Go(func() { n.lineage.RunSurveys(n.host.Ctx, n.maybeTakeOver) })
+		n.host.Tasks.Go(func() { n.lineage.RunSaves(n.host.Ctx) })
+	}
 	n.host.Tasks.Go(func() {
 		err := n.bootstrap.Run(n.host.Ctx)
 		if err == nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/host"
 	"github.com/holdfast/holdfast/internal/consensus/leadership"
+	"github.com/holdfast/holdfast/internal/consensus/lineage"
 	"github.com/holdfast/holdfast/internal/consensus/loglimit"
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/consensus/peernet"
@@ -43,6 +44,7 @@ type Node struct {
 	roster   *roster.Roster
 	net      *peernet.Network
 	prober   *probe.Prober
+	lineage  *lineage.Guard
 	backfill backfill
 
 	confirm *leadership.Confirmer
@@ -111,6 +113,11 @@ func (n *Node) mayVote(term uint64, candidate string) error {
 	if n.roster.Replaying() {
 		return errors.New("this node has not caught up since it joined the cluster")
 	}
+	if candidate == n.host.ID { // the transport checks other candidates
+		if err := n.lineage.MayVote(candidate, n.host.LastEntry()); err != nil {
+			return err
+		}
+	}
 	return n.promise.MayVote(term, candidate)
 }
 
@@ -128,6 +135,10 @@ func (n *Node) open() (err error) {
 		Advertise: cfg.advertisedAddr(), Dial: cfg.Dial, TLS: cfg.TLS, Gossip: cfg.Gossip, ReadReplica: cfg.ReadReplica,
 		AddrLearned: cfg.Observe.AddrLearned, PeerConnected: cfg.Observe.PeerConnected,
 	})
+	n.lineage, err = lineage.Open(lineage.Config{Host: h, Store: store, Roster: n.roster, Net: n.net, Dir: cfg.Dir, Applied: cfg.Source.Applied})
+	if err != nil {
+		return err
+	}
 	n.prober = probe.New(h, n.roster, n.net)
 	n.confirm = leadership.NewConfirmer(h, n.roster, n.prober, cfg.Observe.Round)
 	n.lease = leadership.NewLease(h, n.roster, n.net, cfg.Lease)
@@ -160,6 +171,7 @@ func (n *Node) registerHandlers() error {
 		handle(peernet.KindProbe, func(c *peerconn.Conn) { n.prober.Serve(c, n.views.report) }),
 		handle(peernet.KindSecret, n.rotation.Serve),
 		handle(peernet.KindEntries, n.serveEntries),
+		handle(peernet.KindLineage, respond(n.lineage.HandleReport)),
 	)
 }
 
@@ -326,6 +338,9 @@ func (n *Node) Secret() string { return string(n.store.Secrets.Current().Latest(
 
 // SecretDiffers reports whether the configured secret is waiting for a rotation or is outdated.
 func (n *Node) SecretDiffers() bool { return n.store.Secrets.Differs() }
+
+// Lineage returns the component that detects reverted disks and conflicting logs.
+func (n *Node) Lineage() *lineage.Guard { return n.lineage }
 
 // Clocks returns the voters' recently reported wall clocks.
 func (n *Node) Clocks() probe.Clocks { return n.prober.Clocks() }

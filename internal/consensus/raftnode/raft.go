@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/host"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/consensus/transport"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 func (n *Node) raftConfig() *raft.Config {
@@ -43,7 +44,7 @@ func (n *Node) startRaft() error {
 	} else {
 		n.trans = transport.New(transport.Config{
 			Host: n.host, Store: n.store, Roster: n.roster, Net: n.net, Prober: n.prober, Logger: n.hclog,
-			Lease: n.lease, Promise: n.promise, Delivery: n.delivery, Election: n.election,
+			Lease: n.lease, Promise: n.promise, Lineage: n.lineage, Delivery: n.delivery, Election: n.election,
 		})
 		trans = n.trans
 	}
@@ -80,7 +81,13 @@ func (n *Node) startRaft() error {
 	n.host.SetRaft(r)
 	n.host.RefreshView()
 	if !n.net.Closed() {
-		n.host.Tasks.Go(func() { n.bootstrap.Maintain(n.host.Ctx) })
+		n.lineage.RequestSurvey()
+		n.host.Tasks.Go(func() {
+			// A removed node may discard its data, so it must first rule out a conflict.
+			if wake.Wait(n.host.Ctx, n.lineage.Surveyed()) {
+				n.bootstrap.Maintain(n.host.Ctx)
+			}
+		})
 		n.host.Tasks.Go(func() { n.membership.RunAutopilot(n.host.Ctx) })
 	} else if n.cfg.Ephemeral {
 		// There is no leader to wait for. When its timeouts are reloaded, a follower that has never
@@ -98,7 +105,7 @@ func (n *Node) newRaft(trans raft.Transport, restored bool) (r *raft.Raft, err e
 			err = fmt.Errorf("start Raft: %v", p)
 		}
 	}()
-	fsm := n.store.Logs.Loading(n.cfg.FSM)
+	fsm := n.store.Logs.Loading(n.lineage.Recording(n.cfg.FSM))
 	if !n.net.Closed() {
 		fsm = n.trans.WatchCommits(fsm)
 	}

@@ -69,6 +69,18 @@ func (n *Node) onPingTick(ctx context.Context) {
 	n.compaction.MaybeSnapshot(r)
 	n.membership.WatchAddresses(r)
 	n.rotation.Watch(ctx)
+
+	// A leader stops serving when a ping shows a higher term. Raft would never learn of that term
+	// if the peer stopped before responding to an append.
+	if term, leads := n.host.ElectedTerm(); leads && n.host.HighestTerm() > term {
+		n.trans.AdoptTerm(n.host.HighestTerm())
+	}
+}
+
+// connected is called whenever the link to p comes up.
+func (n *Node) connected(p *roster.Peer) {
+	n.confirm.Connected(p)
+	n.lineage.RequestSurvey()
 }
 
 // syncLinks starts the goroutines for new peers and stops those of removed peers. The links map
@@ -89,7 +101,7 @@ func (n *Node) syncLinks(ctx context.Context, links map[*roster.Peer]context.Can
 		n.host.Tasks.Go(func() {
 			defer stop()
 			n.prober.Run(alive, p, &probe.Events{
-				DialFailed: n.joins.DialFailed, Connected: n.confirm.Connected, Term: n.confirm.HandleTerm,
+				DialFailed: n.joins.DialFailed, Connected: n.connected, Term: n.confirm.HandleTerm,
 				Stable: n.views.stable, MasterTime: n.cfg.Observe.MasterTime, PeerTime: n.cfg.Observe.PeerTime,
 			})
 		})

@@ -29,6 +29,7 @@ type Peer struct {
 		report             Report        // last ping response
 		reportSent         time.Duration // when that ping was sent (clock.Boot), or 0
 		nonce              uint64        // nonce of that ping
+		stored             uint64        // see Stored
 	}
 }
 
@@ -154,6 +155,22 @@ func (p *Peer) RecordReport(r Report, nonce uint64, sent time.Duration) {
 		r.Info = p.mu.report.Info
 	}
 	p.mu.report, p.mu.nonce, p.mu.reportSent = r, nonce, sent
+	p.mu.stored = max(p.mu.stored, r.Applied)
+}
+
+// RecordStored records that the peer has the committed entry at index on its disk.
+func (p *Peer) RecordStored(index uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.stored = max(p.mu.stored, index)
+}
+
+// Stored returns the highest committed index that a node with the peer's ID is known to have had on
+// its disk, or 0. The index does not decrease if that node loses data.
+func (p *Peer) Stored() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.stored
 }
 
 // LastReport returns the last report and when its ping was sent.

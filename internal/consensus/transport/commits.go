@@ -95,6 +95,7 @@ func (t *Transport) sendCommit(p *roster.Peer) {
 	err := t.NetworkTransport.AppendEntries(raft.ServerID(p.ID), raft.ServerAddress(p.ID), &args, &resp)
 	if err == nil && resp.Success {
 		followerOf(p).matched(&args)
+		p.RecordStored(args.LeaderCommitIndex)
 	}
 }
 
@@ -104,6 +105,7 @@ func (t *Transport) appendSucceeded(p *roster.Peer, args *raft.AppendEntriesRequ
 		return
 	}
 	followerOf(p).matched(args)
+	p.RecordStored(args.LeaderCommitIndex) // fillAppend has capped it at the last entry
 	if n := len(args.Entries); n > 0 && r.CommitIndex() >= args.Entries[n-1].Index {
 		t.commits.notify() // the entry was committed without this peer
 	}

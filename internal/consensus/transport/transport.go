@@ -18,12 +18,14 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/host"
 	"github.com/holdfast/holdfast/internal/consensus/leadership"
+	"github.com/holdfast/holdfast/internal/consensus/lineage"
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/consensus/peernet"
 	"github.com/holdfast/holdfast/internal/consensus/probe"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/consensus/roster"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 const (
@@ -46,6 +48,7 @@ type Config struct {
 	Prober   *probe.Prober
 	Lease    *leadership.Lease
 	Promise  *leadership.Promise
+	Lineage  *lineage.Guard
 	Delivery *Delivery
 	Election *ElectionTimer
 	Logger   hclog.Logger
@@ -57,6 +60,7 @@ type Transport struct {
 	Config
 	streams *streamLayer
 	commits *commitNotifier
+	inbound chan raft.RPC // the RPCs that Raft may process
 }
 
 var (
@@ -81,7 +85,7 @@ func New(cfg Config) *Transport {
 			Timeout:                 peernet.RPCTimeout,
 			MsgpackUseNewTimeFormat: true,
 		}),
-		Config: cfg, streams: s, commits: newCommitNotifier(),
+		Config: cfg, streams: s, commits: newCommitNotifier(), inbound: make(chan raft.RPC),
 	}
 }
 
@@ -96,8 +100,10 @@ func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) { t.Store.Start() }
 // transit is rejected before it reaches the channel, so that the leader resends it. Raft would
 // otherwise trust the corrupt entry's term and truncate its own log.
 func (t *Transport) Consumer() <-chan raft.RPC {
-	checked := make(chan raft.RPC)
 	t.Host.Tasks.Go(func() {
+		if !wake.Wait(t.Host.Ctx, t.Lineage.Surveyed()) {
+			return
+		}
 		for {
 			select {
 			case rpc := <-t.NetworkTransport.Consumer():
@@ -110,7 +116,7 @@ func (t *Transport) Consumer() <-chan raft.RPC {
 					continue
 				}
 				select {
-				case checked <- rpc:
+				case t.inbound <- rpc:
 				case <-t.Host.Ctx.Done():
 					rpc.Respond(nil, host.ErrStopped)
 					return
@@ -120,7 +126,7 @@ func (t *Transport) Consumer() <-chan raft.RPC {
 			}
 		}
 	})
-	return checked
+	return t.inbound
 }
 
 // intercept inspects an inbound RPC before Raft receives it. It returns true if it has already
@@ -128,18 +134,58 @@ func (t *Transport) Consumer() <-chan raft.RPC {
 func (t *Transport) intercept(rpc raft.RPC) (responded bool) {
 	switch request := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
+		if err := t.Lineage.CheckAppend(request); err != nil {
+			rpc.Respond(&raft.AppendEntriesResponse{}, err)
+			return true
+		}
 		t.skipCompacted(request)
+
+	case *raft.InstallSnapshotRequest:
+		if err := t.Lineage.CheckSnapshot(request); err != nil {
+			// Unread data would be decoded as the next RPC.
+			_, _ = io.Copy(io.Discard, rpc.Reader)
+			rpc.Respond(&raft.InstallSnapshotResponse{}, err)
+			return true
+		}
+
 	case *raft.TimeoutNowRequest: // starts a campaign without a pre-vote
 		t.Election.Extend()
+
+	case *raft.RequestVoteRequest:
+		if !t.admitCandidate(&request.RPCHeader, host.Position{Term: request.LastLogTerm, Index: request.LastLogIndex}) {
+			rpc.Respond(&raft.RequestVoteResponse{Term: request.Term}, nil)
+			return true
+		}
+
 	case *raft.RequestPreVoteRequest:
-		// This node is storing a term or vote, so an election is in progress. Raft would grant the
+		// If this node is storing a term or vote, an election is in progress. Raft would grant the
 		// pre-vote after the sync, and the second candidate would split the vote.
-		if t.Store.Stable.Writing() {
+		if t.Store.Stable.Writing() || !t.admitCandidate(&request.RPCHeader, host.Position{Term: request.LastLogTerm, Index: request.LastLogIndex}) {
 			rpc.Respond(&raft.RequestPreVoteResponse{Term: request.Term}, nil)
 			return true
 		}
 	}
 	return false
+}
+
+// admitCandidate reports whether Raft may consider a candidate whose log ends at last. It may
+// modify the header of the candidate's request.
+func (t *Transport) admitCandidate(header *raft.RPCHeader, last host.Position) bool {
+	candidate := string(header.ID)
+	if err := t.Lineage.MayVote(candidate, last); err != nil {
+		t.Host.Limited.Log("vote withheld", slog.LevelInfo, "vote withheld", "candidate", candidate, "err", err)
+		return false
+	}
+
+	// Raft rejects a candidate that is not a voter in the local configuration. If this node has
+	// missed the candidate's promotion, neither of them could ever win, which is why votes must not
+	// depend on the configuration (Raft thesis, section 4.1). Raft uses the ID only for that check,
+	// and records the vote by address.
+	voters := t.Roster.Latest().Voters
+	if len(voters) > 0 && !slices.Contains(voters, candidate) && last.Compare(t.Host.LastEntry()) > 0 {
+		header.ID = []byte(voters[0])
+	}
+	return true
 }
 
 func checkRequest(command any) error {
@@ -342,6 +388,15 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	if err := t.Host.Hooks.Partitioned(string(id)); err != nil {
 		return err
 	}
+	p := t.Roster.Peer(string(id))
+	if p == nil {
+		return fmt.Errorf("node %s is not a member", id)
+	}
+
+	// The snapshot replaces the peer's whole log, which Raft does not compare with this node's.
+	if err := t.Lineage.Compare(t.Host.Ctx, p); err != nil {
+		return err
+	}
 	return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data)
 }
 
@@ -386,6 +441,10 @@ func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	if t.Delivery.abstains(clock.Mono()) {
 		return errAbstains
 	}
+	if err := t.Lineage.MayVote(t.Host.ID, host.Position{Term: args.LastLogTerm, Index: args.LastLogIndex}); err != nil {
+		return err
+	}
+
 	err := retryStale(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
 	if err == nil && resp.Granted {
 		t.Election.Extend()

@@ -101,6 +101,10 @@ type Health struct {
 	Refuses string `json:"rejects"`         // a Refuses* constant, or "" if all writes are accepted
 	Blocked bool   `json:"blocked"`         // log entries do not reach a quorum, although heartbeats do
 	Differs bool   `json:"digest-mismatch"` // a digest mismatch was detected
+	// Reverted is set if the node has lost entries that it acknowledged and has not caught up yet.
+	Reverted bool `json:"reverted,omitempty"`
+	// Conflicts lists the members whose committed entries contradict the node's.
+	Conflicts []string `json:"conflicts-with,omitempty"`
 	// Paused is the ID of a request that crashed the node twice. The node has stopped applying the
 	// log just before that request.
 	Paused string `json:"paused-before,omitempty"`

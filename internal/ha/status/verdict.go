@@ -44,6 +44,8 @@ var checks = []struct {
 	advise  func(c *Cluster) string
 }{
 	{NoService, "no-master", notBootstrapped},
+	{NoService, "lost-writes", ifNoMaster(lostWrites)},
+	{NoService, "reverted-disk", ifNoMaster(revertedDisk)},
 	{NoService, "crash-loop", fatalRequest},
 	{NoService, "certificate-expired", ifCertExpired(noQuorum)},
 	{NoService, "quorum-lost", noQuorum},
@@ -59,6 +61,8 @@ var checks = []struct {
 	{NoService, ShardNeedsRepair, shardOutage(ShardNeedsRepair)},
 	{NoService, ShardUnavailable, shardOutage(ShardUnavailable)},
 	{NoService, MigrationStalled, shardOutage(MigrationStalled)},
+	{Degraded, "lost-writes", lostWrites},
+	{Degraded, "reverted-disk", revertedDisk},
 	{Degraded, "digest-mismatch", diverged},
 	{Degraded, "crash-loop", paused},
 	{Degraded, peerSection, unfencedPeer},

@@ -284,6 +284,8 @@ func (m *Monitor) selfStatus() *response {
 	if m.cfg.SecretDiffers() {
 		s.Node.Health.Config = []status.ConfigDifference{status.SecretDifference(m.cfg.Settings.Config().ClusterSecret == "")}
 	}
+	s.Node.Health.Reverted = m.cfg.Raft.Lineage().Reverted()
+	s.Node.Health.Conflicts = m.cfg.Raft.Lineage().Conflicts()
 	if disk.Free > 0 || disk.Low {
 		s.Node.Health.Free = &disk.Free
 	}
