@@ -321,8 +321,12 @@ func Check(opts *Options) error {
 	if id.Stage != StageEmpty {
 		stored, _, err = s.dir.readSecrets(s.key)
 	}
-	if stored == nil && err == nil {
+	switch {
+	case err != nil:
+	case stored == nil:
 		err = opts.checkSecret(&id)
+	default:
+		err = opts.checkCopy(&id, stored)
 	}
 	return errors.Join(err, s.checkPeers(), s.checkFiles())
 }

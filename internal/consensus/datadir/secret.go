@@ -77,7 +77,11 @@ func (r *SecretSet) Latest() []byte {
 func (r *SecretSet) StartRotation(secret []byte, term uint64, alone bool) SecretSet {
 	next := SecretSet{Format: secretFormat, Term: term, Step: r.Step + 1, Secrets: [][]byte{secret}, Retired: slices.Clone(r.Retired)}
 	next.Retired = slices.DeleteFunc(next.Retired, func(name string) bool { return name == peerconn.Fingerprint(secret) })
-	if len(r.Secrets) > 0 && !alone {
+	switch {
+	case len(r.Secrets) == 0:
+	case alone:
+		next.retire(r.Secrets[0])
+	default:
 		next.Secrets, next.Incoming = [][]byte{r.Secrets[0], secret}, true
 	}
 	return next
@@ -91,9 +95,19 @@ func (r *SecretSet) NextStep(term uint64) SecretSet {
 		return next
 	}
 	next.Secrets = r.Secrets[:1]
-	next.Retired = append(slices.Clone(r.Retired), peerconn.Fingerprint(r.Secrets[1]))
-	next.Retired = next.Retired[max(0, len(next.Retired)-maxRetired):]
+	next.retire(r.Secrets[1])
 	return next
+}
+
+// retire adds a secret to Retired. It must be called before r is shared.
+func (r *SecretSet) retire(secret []byte) {
+	r.Retired = append(slices.Clone(r.Retired), peerconn.Fingerprint(secret))
+	r.Retired = r.Retired[max(0, len(r.Retired)-maxRetired):]
+}
+
+// knows reports whether secret is one of the current or retired secrets.
+func (r *SecretSet) knows(secret string) bool {
+	return r.has([]byte(secret)) || slices.Contains(r.Retired, peerconn.Fingerprint([]byte(secret)))
 }
 
 // supersededBy reports whether a node should replace r with the given set. There is no order
@@ -145,8 +159,7 @@ type Keyring struct {
 
 type keys struct {
 	SecretSet
-	configured []byte   // the configured cluster-secret, if it is not in the set
-	accepted   [][]byte // handshake keys; the first is used for dialing
+	accepted [][]byte // handshake keys; the first is used for dialing
 }
 
 func openKeyring(s *Dir) (*Keyring, error) {
@@ -179,35 +192,49 @@ func (k *Keyring) load() error {
 	if err != nil || stored == nil {
 		return err
 	}
+	if err := k.opts.checkCopy(k.store.Identity(), stored); err != nil {
+		return err
+	}
+
 	k.loaded = true
 	k.activate(*stored)
-	k.acceptConfigured([]byte(k.opts.Secret))
 	if sealed != (k.store.key != nil) { // "holdfast rekey" was interrupted
 		return k.store.dir.writeSecrets(stored, k.store.key)
 	}
 	return nil
 }
 
-func (k *Keyring) activate(r SecretSet) {
-	next := &keys{SecretSet: r}
-	if old := k.keys.Load(); old != nil {
-		next.configured = old.configured
+// ErrUnknownSecret is returned for a data directory that may be a copy from another deployment.
+var ErrUnknownSecret = errors.New("the data directory belongs to a cluster that has never had the configured secret. " +
+	"If the directory is a copy, empty it and use \"holdfast restore\" instead. " +
+	"To change the secret, start with the previous configuration and run RAFT SECRET first (see holdfast runbook cloned-disk)")
+
+// checkCopy returns ErrUnknownSecret unless the configuration belongs to the cluster that stored
+// the given secrets. A copy would otherwise use the stored secret and addresses to take the place
+// of the original node.
+func (o *Options) checkCopy(id *Identity, stored *SecretSet) error {
+	if o.Secret != "" {
+		if !stored.knows(o.Secret) {
+			return fmt.Errorf("cluster-secret: %w", ErrUnknownSecret)
+		}
+		return nil
 	}
-	if r.has(next.configured) || slices.Contains(r.Retired, peerconn.Fingerprint(next.configured)) {
-		next.configured = nil
+
+	// As with Redis, a password may be changed simply by editing the config files. A new password
+	// therefore indicates a copy only if the node's address has changed too.
+	moved := o.Addr != "" && len(id.Peers) > 1 && !slices.Contains(id.Peers, o.ownPeer())
+	if moved && o.Password != "" && !stored.knows(DeriveSecret(o.Password)) {
+		return fmt.Errorf("both the node's address and the password from which it derives the cluster secret have changed: %w", ErrUnknownSecret)
 	}
-	next.derive()
-	k.keys.Store(next)
+	return nil
 }
 
-func (k *keys) derive() {
-	k.accepted = nil
-	for _, s := range k.Secrets {
-		k.accepted = append(k.accepted, peerconn.DeriveKey(string(s)))
+func (k *Keyring) activate(r SecretSet) {
+	next := &keys{SecretSet: r}
+	for _, s := range r.Secrets {
+		next.accepted = append(next.accepted, peerconn.DeriveKey(string(s)))
 	}
-	if k.configured != nil {
-		k.accepted = append(k.accepted, peerconn.DeriveKey(string(k.configured)))
-	}
+	k.keys.Store(next)
 }
 
 // replace atomically stores r and activates it. Once k is shared, the caller must hold k.mu.
@@ -240,25 +267,6 @@ func (k *Keyring) Adopt(r *SecretSet, fromLeader bool) (changed bool, err error)
 	return err == nil, err
 }
 
-// acceptConfigured accepts the configured secret in addition to the stored ones, unless it has been
-// retired. This allows changing the secret with a rolling restart, and it lets a node that missed a
-// rotation return with the current secret.
-func (k *Keyring) acceptConfigured(configured []byte) {
-	now := k.keys.Load()
-	switch {
-	case len(configured) == 0 || now.has(configured):
-	case slices.Contains(now.Retired, peerconn.Fingerprint(configured)):
-		k.log.Warn("this node's cluster-secret was retired by RAFT SECRET: " +
-			"configure the current secret, or the node will be rejected if it loses its disk")
-	default:
-		k.log.Warn("this node's cluster-secret differs from the cluster's secret; accepting both. " +
-			"Once all nodes have the new secret, run RAFT SECRET on the master to activate it and retire the old one")
-		next := &keys{SecretSet: now.SecretSet, configured: configured}
-		next.derive()
-		k.keys.Store(next)
-	}
-}
-
 // CheckConfigured determines the result of Differs. It warns if the stored secret was not derived
 // from the configured password, which happens when the password is changed.
 func (k *Keyring) CheckConfigured(ctx context.Context) {
@@ -270,7 +278,10 @@ func (k *Keyring) CheckConfigured(ctx context.Context) {
 	if k.opts.Secret == "" {
 		k.log.Warn("the cluster secret was not derived from the current masterauth or requirepass, so this node would be rejected " +
 			"if it lost its disk. Once all nodes have the new password, run RAFT SECRET on the master")
+		return
 	}
+	k.log.Warn("this node's cluster-secret was retired by RAFT SECRET: " +
+		"configure the current secret, or the node will be rejected if it loses its disk")
 }
 
 // HasConfigured reports whether the set includes the secret that this node would use if its

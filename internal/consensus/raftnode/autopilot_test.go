@@ -119,11 +119,11 @@ func TestRemovedNodeWithOutdatedSecretKeepsItsData(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		c, _ := expectingCluster(t)
-		c.put("k", "v")
+		c.changeSecret("current")
+		c.awaitSecret("current")
 		gone := c.others(c.leader())[0]
 		c.kill(gone.id)
 		c.change("remove", "not a member", func(ctx context.Context, n *raftnode.Node) error { return n.Membership().Remove(ctx, gone.id) })
-		gone.cfg.Secret = "outdated"
 		c.start(gone.id).stopsWith(t, roster.ErrRemoved)
 		if !gone.node.SecretDiffers() {
 			t.Error("the node does not report its secret")

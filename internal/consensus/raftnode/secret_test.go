@@ -269,25 +269,35 @@ func TestSecretIsDerivedOnce(t *testing.T) {
 	})
 }
 
-// The secret can also be changed with a rolling restart. Both secrets are valid until the new one
-// is activated.
-func TestSecretChangesByRestarts(t *testing.T) {
+// P7: a copy of a data directory does not start with the configuration of another deployment.
+func TestCopyWithAnotherSecretDoesNotStart(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t, nil)
-		c.put("k", "formed")
-		for i, id := range slices.Clone(c.ids) {
-			c.kill(id)
-			c.members[id].cfg.Secret = "edited"
-			c.start(id)
-			c.put("k", id)
-			c.awaitValue(c.members[id], "k", id)
-			if got := c.members[id].node.Secret(); got != "open sesame" {
-				t.Errorf("node %d dials with %q", i, got)
+		c.changeSecret("current")
+		c.awaitSecret("current")
+		c.kill("n1")
+
+		for _, tt := range []struct {
+			secret, password, advertise string
+			want                        error
+		}{
+			{secret: "staging", want: datadir.ErrUnknownSecret},
+			{password: "staging", advertise: "staging:1", want: datadir.ErrUnknownSecret},
+			{password: "changed"},
+			{secret: "current", advertise: "moved:1"},
+			{secret: "open sesame"},
+		} {
+			m := c.members["n1"]
+			m.cfg.Secret, m.cfg.Password, m.cfg.Advertise = tt.secret, tt.password, tt.advertise
+			if err := raftnode.Check(m.cfg); !errors.Is(err, tt.want) {
+				t.Errorf("%+v: Check returned %v", tt, err)
 			}
+			if err := m.start(); !errors.Is(err, tt.want) {
+				t.Errorf("%+v: Open returned %v", tt, err)
+			}
+			c.kill("n1")
 		}
-		c.changeSecret("edited") // may finish in the background if the last node is still reconnecting
-		c.awaitSecret("edited")
 	})
 }
 
