@@ -120,8 +120,8 @@ func (want scaling) surplus(c *status.Cluster) (ids []string, err error) {
 			last = append(last, n.ID)
 		case slices.Contains(want.remove, n.ID):
 			ids = append(ids, n.ID)
-		case n.Votes && n.Responding && n.Ready && !n.Unchecked:
-			voters++
+		case (n.Votes || !n.ReadReplica) && n.Responding && n.Ready && !n.Unchecked:
+			voters++ // a spare takes the seat of a removed voter
 		case n.Votes:
 			err = fmt.Errorf("refusing to remove nodes while %s is not healthy; repair that node first", n.ID)
 		}

@@ -98,13 +98,37 @@ func TestScaleGuideReplacesANode(t *testing.T) {
 	l.write()
 	l.change(guideBlock(t, "Replace a node", "redis-cli"))
 	l.add("n4")
-	l.waitRole("n4", "replica")
+	l.waitStatus("Stop the node that it replaces")
 	l.transfer("n1")
 	l.nodes["n1"].Term(harness.Timeout)
+	l.waitRole("n4", "replica")
 	l.waitStatus("3 of 3 nodes responding")
 
 	l.kill("n2", "n3")
 	l.start("n2") // forms a quorum only together with n4
+	l.write()
+}
+
+// P1: "holdfast scale" gives the master's seat to a spare.
+func TestScaleGuideReplacesARunningNode(t *testing.T) {
+	testkit.SkipIfShort(t)
+	t.Parallel()
+	if !testkit.Sandbox(t) {
+		return
+	}
+	l := newLayout(t, 4)
+	l.bootstrap(guideBlock(t, "Add or remove nodes", "peers"))
+	l.change(guideBlock(t, "Replace a node", "redis-cli"))
+	l.add("n4")
+	l.waitStatus("Stop the node that it replaces")
+	l.transfer("n1")
+	l.write()
+
+	if out, err := l.shell(guideBlock(t, "Replace a node", "holdfast scale")); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	l.waitRemoved("n1")
+	l.waitStatus("3 of 3 nodes responding")
 	l.write()
 }
 

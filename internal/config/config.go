@@ -95,7 +95,7 @@ type Config struct {
 	LogStore        string        // LogStoreWAL or LogStoreBolt
 	DigestEvery     int           // log entries between digest checks; 0 disables them
 
-	ExpectedVoters   int  // the master removes dead voters above this number; 0 for no removals
+	ExpectedVoters   int  // the number of voters that autopilot maintains; 0 if unset
 	ReadReplica      bool // this node never becomes a voter
 	BootstrapStandby bool // a new cluster starts fenced
 

@@ -51,8 +51,9 @@ var autopilotScenario = &scenario{
 			old := f.victim()
 			f.begin("%s", old.ID)
 			f.shrink(func() {
-				f.awaitVote(f.join())
+				spare := f.join()
 				f.hold()
+				f.awaitSpare(spare)
 				old.stop()
 			}, old)
 		})},
@@ -96,7 +97,7 @@ func (s *server) in(members []status.Node) (status.Node, bool) {
 	return status.Node{}, false
 }
 
-// shrink calls change, which must stop the given servers and leave as many voters too many. It
+// shrink calls change, which must stop the given servers and leave as many nodes too many. It
 // waits until autopilot has removed that number, and retires the servers that it chose. They are
 // others if a fault has made those unreachable for longer.
 func (c *cluster) shrink(change func(), stopped ...*server) {
@@ -118,11 +119,14 @@ func (c *cluster) shrink(change func(), stopped ...*server) {
 	c.surplus = false
 }
 
-// settledMembers returns the members, provided that they are committed and of the planned number.
+// settledMembers returns the members if they are committed voters of the planned number.
 func (c *cluster) settledMembers() ([]status.Node, error) {
 	before, err := c.members()
 	if err != nil || len(before) != c.plan.nodes {
 		return nil, cmp.Or(err, fmt.Errorf("there are %d members", len(before)))
+	}
+	if countVoters(before) < len(before) {
+		return nil, errors.New("a seat is vacant")
 	}
 	if err := c.expectVoters(c.plan.nodes); err != nil { // commits all earlier entries
 		return nil, err
@@ -134,14 +138,44 @@ func (c *cluster) settledMembers() ([]status.Node, error) {
 	return after, err
 }
 
+// awaitVote waits until s has taken the seat of another node.
 func (c *cluster) awaitVote(s *server) {
 	c.eventually(s.ID+" to become a voter", func() error {
 		members, err := c.members()
+		if voters := countVoters(members); voters > c.plan.nodes {
+			c.Violation("autopilot", fmt.Sprintf("there are %d voters, but expected-voters is %d", voters, c.plan.nodes))
+		}
 		if n, _ := s.in(members); err == nil && !n.Votes {
 			return errors.New("it has no vote")
 		}
 		return err
 	})
+}
+
+// awaitSpare waits until s has joined and all members are ready, so that a voter may be stopped.
+func (c *cluster) awaitSpare(s *server) {
+	c.eventually(s.ID+" and the voters to be ready", func() error {
+		members, err := c.members()
+		if _, joined := s.in(members); !joined {
+			return cmp.Or(err, errors.New("it has not joined"))
+		}
+
+		for _, n := range members {
+			if !n.Responding || n.Unchecked || !n.Ready {
+				return errors.New(n.ID + " is not ready")
+			}
+		}
+		return nil
+	})
+}
+
+func countVoters(members []status.Node) (voters int) {
+	for _, n := range members {
+		if n.Votes {
+			voters++
+		}
+	}
+	return voters
 }
 
 func growAndShrink(f *injection) {

@@ -147,7 +147,7 @@ func (f *Bootstrapper) maintainOnce(ctx context.Context) error {
 	case f.cfg.ReadReplica || slices.Contains(latest.Voters, f.host.ID) && !f.roster.Replaying():
 		f.setJoining("")
 	default:
-		f.setJoining("this node is copying the data, and becomes a voter once it keeps up with the master")
+		f.setJoining("this node becomes a voter once it keeps up with the master, unless that would exceed expected-voters")
 	}
 	return nil
 }

@@ -51,8 +51,8 @@ type Config struct {
 	Size     int
 	// ReadReplica keeps this node from being promoted to a voter.
 	ReadReplica bool
-	// ExpectedVoters returns the number of voters above which the leader removes dead ones, or 0
-	// for no removals. The state machine must replicate the value. ExpectedVoters may be nil.
+	// ExpectedVoters returns the number of voters that the leader maintains, or 0 for no limit and
+	// no removals. The state machine must replicate the value. ExpectedVoters may be nil.
 	ExpectedVoters func() int
 
 	// Ephemeral keeps the node's state in memory instead of in Dir. Such a node forgets its votes

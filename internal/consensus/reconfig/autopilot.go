@@ -3,13 +3,15 @@ package reconfig
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/holdfast/holdfast/internal/consensus/roster"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Autopilot makes the membership changes that need no operator: it promotes nodes that have joined
-// and removes voters that are both dead and surplus. See docs/adr/0074-autopilot.md.
+// Autopilot makes the membership changes that need no operator: it promotes learners to vacant
+// seats and removes dead voters that are surplus or have a replacement. See
+// docs/adr/0074-autopilot.md.
 
 // observation is what the leader knows about a member.
 type observation struct {
@@ -28,6 +30,7 @@ type step struct{ promote, remove string }
 // running voter and raises the quorum by at most one, and a removal takes away no running voter.
 func nextStep(members []observation, expected int) step {
 	var voters int
+	var candidate string
 	var longestDown observation
 	for _, m := range members {
 		switch {
@@ -36,11 +39,20 @@ func nextStep(members []observation, expected int) step {
 			if m.missed > longestDown.missed {
 				longestDown = m
 			}
-		case m.candidate:
-			return step{promote: m.ID}
+		case m.candidate && candidate == "":
+			candidate = m.ID
 		}
 	}
-	if expected > 0 && voters > expected && longestDown.missed >= deadSamples {
+
+	// An extra voter would raise the quorum. If it shared a zone with the voter that it is to
+	// replace, the loss of that zone would stop the cluster. So the old voter is removed first.
+	vacancy := expected == 0 || voters < expected
+	if vacancy {
+		return step{promote: candidate}
+	}
+
+	dispensable := voters > expected || candidate != ""
+	if dispensable && longestDown.missed >= deadSamples {
 		return step{remove: longestDown.ID}
 	}
 	return step{}
@@ -68,7 +80,7 @@ func (m *Changer) takeStep(ctx context.Context) error {
 		case s.promote != "":
 			return c.promote(ctx, s.promote)
 		case s.remove != "":
-			m.cfg.Host.Log.Warn("removing an unreachable voter, because the cluster has more than expected-voters", "node", s.remove)
+			m.cfg.Host.Log.Warn("removing an unreachable voter, because it is surplus or a learner can replace it", "node", s.remove)
 			return c.remove(ctx, s.remove)
 		}
 		return nil
@@ -77,6 +89,15 @@ func (m *Changer) takeStep(ctx context.Context) error {
 
 // plan applies nextStep to what this node has observed as the leader of the given term.
 func (m *Changer) plan(term uint64, members []roster.Member) step {
+	// A new leader may not have applied the latest expected-voters yet. The exception is the first
+	// node of a new cluster, which cannot establish its term without a second voter.
+	if _, established := m.cfg.Host.EstablishedTerm(); !established && !m.cfg.Roster.AwaitsSecond() {
+		return step{}
+	}
+	return nextStep(m.observe(term, members), m.cfg.ExpectedVoters())
+}
+
+func (m *Changer) observe(term uint64, members []roster.Member) []observation {
 	observed := make([]observation, len(members))
 	for i, member := range members {
 		o := &observed[i]
@@ -92,7 +113,16 @@ func (m *Changer) plan(term uint64, members []roster.Member) step {
 			o.missed = missed
 		}
 	}
-	return nextStep(observed, m.expectedVoters())
+	return observed
+}
+
+// HasCandidate reports whether this node is the leader and could promote a learner as soon as a
+// seat is vacant.
+func (m *Changer) HasCandidate() bool {
+	term, leads := m.cfg.Host.ElectedTerm()
+	return leads && slices.ContainsFunc(m.observe(term, m.cfg.Roster.Members()), func(o observation) bool {
+		return !o.Voter && o.candidate
+	})
 }
 
 // expectedVoters returns 0 until this leader has applied the entries of earlier terms, which may

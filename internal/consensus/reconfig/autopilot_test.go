@@ -45,8 +45,8 @@ func tolerance(members []observation) (voters, failures int) {
 	return voters, running - (voters/2 + 1)
 }
 
-// From every state of up to six members, autopilot takes only safe steps, and ends with every
-// candidate promoted and no dead voter to spare.
+// From every state of up to six members, autopilot takes only safe steps, and ends with no
+// candidate that could take a vacant seat or a dead voter's, and no dead voter to spare.
 func TestAutopilotIsSafeAndConverges(t *testing.T) {
 	leader := observation{Member: roster.Member{ID: "n1", Voter: true}}
 	for expected := range 7 {
@@ -54,9 +54,8 @@ func TestAutopilotIsSafeAndConverges(t *testing.T) {
 			for s := nextStep(members, expected); s != (step{}); s = nextStep(members, expected) {
 				members = checkStep(t, members, expected, s)
 			}
-			voters, _ := tolerance(members)
 			for _, m := range members {
-				if !m.Voter && m.candidate || m.Voter && m.missed >= deadSamples && expected > 0 && voters > expected {
+				if mayPromote(m, members, expected) || mayRemove(m, members, expected) {
 					t.Fatalf("expecting %d voters, autopilot ignores %s in %+v", expected, m.ID, members)
 				}
 			}
@@ -64,16 +63,32 @@ func TestAutopilotIsSafeAndConverges(t *testing.T) {
 	}
 }
 
+func waitsForSeat(m observation) bool { return !m.Voter && m.candidate }
+
+func mayPromote(m observation, members []observation, expected int) bool {
+	voters, _ := tolerance(members)
+	return waitsForSeat(m) && (expected == 0 || voters+1 <= expected)
+}
+
+// mayRemove reports whether m is a dead voter without which all seats can be filled.
+func mayRemove(m observation, members []observation, expected int) bool {
+	available, _ := tolerance(members)
+	if slices.ContainsFunc(members, waitsForSeat) {
+		available++
+	}
+	return m.Voter && m.missed >= deadSamples && expected > 0 && available-1 >= expected
+}
+
 // checkStep returns the members after a step, and fails the test if the step is not allowed.
 func checkStep(t *testing.T, before []observation, expected int, s step) []observation {
 	t.Helper()
-	voters, failures := tolerance(before)
+	_, failures := tolerance(before)
 	i := slices.IndexFunc(before, func(m observation) bool { return m.ID == s.promote+s.remove })
 	m, after := before[i], slices.Clone(before)
-	allowed := !m.Voter && m.candidate
+	allowed := mayPromote(m, before, expected)
 	if after[i].Voter = true; s.remove != "" {
 		after = slices.Delete(after, i, i+1)
-		allowed = m.Voter && m.missed >= deadSamples && expected > 0 && voters > expected
+		allowed = mayRemove(m, before, expected)
 	}
 	if _, left := tolerance(after); !allowed || left < failures {
 		t.Fatalf("expecting %d voters, autopilot takes step %+v in %+v", expected, s, before)

@@ -52,7 +52,7 @@ type Node struct {
 	SilentMillis int64  `json:"last-contact-ms"`
 	Address      string `json:"address"` // data port address; "" if unknown
 	Version      string `json:"version"` // "" if unknown
-	Ready        bool   `json:"ready"`   // has caught up and is keeping up
+	Ready        bool   `json:"ready"`   // passes the readiness check, given a master
 	Applied      uint64 `json:"applied"` // last applied log index
 	Behind       uint64 `json:"behind"`  // log entries behind the most advanced node
 	// Unchecked is set if the node responds to pings but did not answer the status query, so that

@@ -130,6 +130,18 @@ func TestAdviceForEachProblem(t *testing.T) {
 			status.Degraded, "n2 is joining and is not a voter yet. Let it finish before stopping another node.",
 		},
 		{
+			"a spare waits", 4, func(c *status.Cluster) { c.Settings.ExpectedVoters, c.Nodes[1].Votes = 3, false },
+			status.Degraded, "n2 is waiting for a seat. The number of voters is 3 and expected-voters is 3. " +
+				"Stop the node that it replaces, or raise the setting.",
+		},
+		{
+			"a spare replaces a voter", 4, func(c *status.Cluster) {
+				c.Settings.ExpectedVoters, c.Nodes[1].Votes = 3, false
+				markDown(c, 5000, 3)
+			},
+			status.Degraded, "No response from n3, which the master is about to replace with n2. Let it finish before stopping another node.",
+		},
+		{
 			"too few voters", 3, func(c *status.Cluster) { c.Settings.ExpectedVoters = 5 },
 			status.Degraded, "The number of voters is 3 and expected-voters is 5. Start the missing nodes, or lower the setting.",
 		},

@@ -74,6 +74,7 @@ var checks = []struct {
 	{Degraded, "clock-skew", majoritySkew},
 	{Degraded, "certificate-expired", ifCertExpired(unresponsive)},
 	{Degraded, voterSection, awaitingRemoval},
+	{Degraded, voterSection, awaitingReplacement},
 	{Degraded, "node-down", unresponsive},
 	{Degraded, "node-down", masterUnchecked},
 	{Degraded, "node-down", replicaUnchecked},
@@ -86,6 +87,7 @@ var checks = []struct {
 	{Degraded, "replication-lag", joining},
 	{Degraded, voterSection, votingReadReplica},
 	{Degraded, voterSection, unexpectedVoters},
+	{Degraded, voterSection, awaitingSeat},
 	{Degraded, "disk-full", lowDisk},
 	{Degraded, "slow-disk", slowDisk},
 	{Degraded, "clock-skew", clockSkew},
@@ -386,7 +388,7 @@ func replicaUnchecked(c *Cluster) string {
 
 func catchingUp(c *Cluster) string {
 	for i := range c.Nodes {
-		if n := &c.Nodes[i]; !n.Ready {
+		if n := &c.Nodes[i]; !n.Ready && !n.joining() {
 			return fmt.Sprintf("%s is catching up and is %d entries behind. Let it finish before stopping another node.", n.ID, n.Behind)
 		}
 	}

@@ -1,19 +1,47 @@
 package status
 
-import (
-	"fmt"
-	"slices"
-)
+import "fmt"
 
 const voterSection = "voter-count"
 
 func (n *Node) joining() bool { return !n.Votes && !n.ReadReplica }
 
 func joining(c *Cluster) string {
-	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.joining() }); i >= 0 {
-		return c.Nodes[i].ID + " is joining and is not a voter yet. Let it finish before stopping another node."
+	ids := c.nodeIDs(func(n *Node) bool { return n.joining() && !c.isSpare(n) })
+	if len(ids) == 0 {
+		return ""
 	}
-	return ""
+	return ids[0] + " is joining and is not a voter yet. Let it finish before stopping another node."
+}
+
+// isSpare reports whether n is a learner that stays one because all seats are taken.
+func (c *Cluster) isSpare(n *Node) bool {
+	all, _, _ := c.voters()
+	return n.joining() && n.Responding && c.Settings.ExpectedVoters > 0 && all >= c.Settings.ExpectedVoters
+}
+
+func awaitingSeat(c *Cluster) string {
+	ids := c.nodeIDs(c.isSpare)
+	if len(ids) == 0 {
+		return ""
+	}
+
+	remedy := "Stop the node that it replaces, or raise the setting."
+	if !c.Find(ids[0]).Ready {
+		remedy = "Raise the setting, or wait until the node is ready before stopping the one that it replaces."
+	}
+	return fmt.Sprintf("%s is waiting for a seat. %s. %s", ids[0], c.describeVoters(), remedy)
+}
+
+// awaitingReplacement reports unresponsive voters if there are spares for all of them.
+func awaitingReplacement(c *Cluster) string {
+	down := c.nodeIDs(func(n *Node) bool { return n.Votes && !n.Responding })
+	spares := c.nodeIDs(c.isSpare)
+	if len(down) == 0 || len(spares) < len(down) {
+		return ""
+	}
+	return fmt.Sprintf("No response from %s, which the master is about to replace with %s. "+
+		"Let it finish before stopping another node.", joinNames(down, "and"), joinNames(spares[:len(down)], "and"))
 }
 
 // awaitingRemoval reports unresponsive voters if autopilot is about to remove all of them.
