@@ -113,7 +113,8 @@ func (n *Node) Close() error {
 // SHUTDOWN or REPLICAOF command, or after a failure. Close returns the cause.
 func (n *Node) Done() <-chan struct{} { return n.instance.Done() }
 
-// Ready returns nil if the node has caught up with its cluster and a master is known.
+// Ready returns nil if the node knows the master, has caught up, and is a voter unless the cluster
+// needs no vote from it. A node may be stopped whenever all the others are ready.
 func (n *Node) Ready(ctx context.Context) error { return n.instance.Ready(ctx) }
 
 // WaitReady blocks until [Node.Ready] returns nil. If ctx is canceled or the node stops first, the
@@ -130,7 +131,7 @@ func (n *Node) VerifyMaster(ctx context.Context) error { return n.instance.Verif
 func (n *Node) Dial(ctx context.Context) (net.Conn, error) { return n.instance.Dial(ctx) }
 
 // Handler returns the HTTP handler of the metrics port, for use in the caller's own server. It
-// serves the status page at /, and /metrics, /healthz, /readyz and /leader. The handler enforces
+// serves the status page at /, /metrics and the health probes. The handler enforces
 // the metrics-requirepass directive, but TLS and client certificates are up to the caller's server.
 func (n *Node) Handler() http.Handler { return n.instance.Handler() }
 

@@ -22,21 +22,27 @@ const healthTimeout = 3 * time.Second
 
 func (p program) healthcheckCommand() *cobra.Command {
 	var file string
+	var needReady bool
 	cmd := withDirectives(&cobra.Command{
 		Use:   "healthcheck " + directiveArgs,
 		Short: "Check whether the local node is healthy",
 		Long: `Query /healthz on the local node's metrics port, which is taken from the node's
 config file (by default ` + installDir + "/" + configFileName + `), environment and directives.
 The exit code is 1 if the node is unhealthy. A node that is running but not ready
-counts as healthy, because a restart would not help.`,
+counts as healthy, because a restart would not help.
+
+With --ready, the exit code is also 1 if /readyz fails. Use this in rolling restarts:
+a node may be stopped whenever all the others are ready.`,
 		Example: `  holdfast healthcheck
+  holdfast healthcheck --ready
   holdfast healthcheck /etc/holdfast/holdfast.conf`,
-	}, func(ctx context.Context, args []string) error { return p.healthcheck(ctx, file, args) })
+	}, func(ctx context.Context, args []string) error { return p.healthcheck(ctx, file, needReady, args) })
 	cmd.Flags().StringVar(&file, "config", "", "the node's config `FILE`")
+	cmd.Flags().BoolVar(&needReady, "ready", false, "fail unless the node is ready")
 	return cmd
 }
 
-func (p program) healthcheck(ctx context.Context, file string, args []string) error {
+func (p program) healthcheck(ctx context.Context, file string, needReady bool, args []string) error {
 	named, flags, err := parseDirectiveArgs(args)
 	if err != nil {
 		return err
@@ -49,10 +55,14 @@ func (p program) healthcheck(ctx context.Context, file string, args []string) er
 	if err := checkEndpoint(ctx, cfg, "/healthz"); err != nil {
 		return fmt.Errorf("not healthy: %w", local.explain(err))
 	}
-	if err := checkEndpoint(ctx, cfg, "/readyz"); err != nil {
-		fmt.Fprintf(p.stdout, "healthy, but not ready: %v\n", err)
-	} else {
+
+	switch err := checkEndpoint(ctx, cfg, "/readyz"); {
+	case err == nil:
 		fmt.Fprintln(p.stdout, "healthy")
+	case needReady:
+		return fmt.Errorf("not ready: %w", err)
+	default:
+		fmt.Fprintf(p.stdout, "healthy, but not ready: %v\n", err)
 	}
 	return nil
 }

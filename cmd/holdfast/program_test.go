@@ -210,6 +210,9 @@ func TestHealthcheck(t *testing.T) {
 		if o := runProgram(t, environ, nil, "healthcheck"); o.code != exitOK || o.cfg != nil || !requests["/healthz"] || !strings.Contains(o.stdout, "healthy, but not ready: 503 Service Unavailable: NO MASTER") {
 			t.Errorf("%s: got %+v, requested %v", host, o, requests)
 		}
+		if o := runProgram(t, environ, nil, "healthcheck", "--ready"); o.code != exitFailed || !strings.Contains(o.stderr, "NO MASTER") {
+			t.Errorf("%s: got %+v with --ready", host, o)
+		}
 		status = http.StatusServiceUnavailable
 		if o := runProgram(t, environ, nil, "healthcheck"); o.code != exitFailed || !strings.Contains(o.stderr, "503 Service Unavailable: because") {
 			t.Errorf("%s: got %+v", host, o)

@@ -25,15 +25,15 @@ const (
 	extendBy    = 30 * time.Second
 	// openTimeout is the time allowed for loading the data directory.
 	openTimeout = 15 * time.Minute
-	// quorumTimeout is how long a starting node waits for a quorum. After that, the node reports
-	// readiness anyway, because the other nodes may be waiting for it to start.
+	// quorumTimeout is how long a starting node waits for peers that are not running. It then
+	// completes its startup anyway, because a script may be starting the nodes one after another.
 	quorumTimeout = 10 * time.Second
 )
 
 // instance is the part of a node that the systemd notifier monitors.
 type instance interface {
 	Ready(ctx context.Context) error
-	HasQuorum() bool
+	AwaitsPeers(ctx context.Context) bool
 	Alive(within time.Duration) error
 }
 
@@ -111,8 +111,8 @@ func (s *systemd) monitor(ctx context.Context, n instance) {
 	}
 }
 
-// awaitReady notifies systemd of readiness once the node is ready or has been without a quorum for
-// quorumTimeout. Until then, it keeps extending the startup timeout.
+// awaitReady notifies systemd of readiness once the node is ready or cannot become ready until
+// other nodes are started. Until then, it keeps extending the startup timeout.
 func (s *systemd) awaitReady(ctx context.Context, n instance) {
 	check := time.NewTicker(s.checkEvery)
 	defer check.Stop()
@@ -132,7 +132,7 @@ func (s *systemd) awaitReady(ctx context.Context, n instance) {
 		case <-extend.C:
 			s.notify(extendTimeout(extendBy, "waiting: "+err.Error()))
 		case <-limit.C:
-			if !n.HasQuorum() {
+			if n.AwaitsPeers(ctx) {
 				s.notify(daemon.SdNotifyReady + "\nSTATUS=waiting for a quorum")
 				return
 			}

@@ -120,10 +120,10 @@ func (f *fakeNode) Ready(context.Context) error {
 	return f.ready
 }
 
-func (f *fakeNode) HasQuorum() bool {
+func (f *fakeNode) AwaitsPeers(context.Context) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.majority
+	return !f.majority
 }
 
 func (f *fakeNode) Alive(within time.Duration) error {

@@ -229,7 +229,7 @@ func (r *rotation) rotateClusterSecret() {
 
 // rotateEncryptionKey first encrypts the data directories as secure.md says.
 func (r *rotation) rotateEncryptionKey() {
-	encrypt := strings.Replace(strings.Join(guideBlocks(r.t, "Encrypt data at rest"), "\n"), "sudo holdfast status", "until holdfast healthcheck; do sleep 1; done", 1)
+	encrypt := strings.Join(guideBlocks(r.t, "Encrypt data at rest"), "\n")
 	r.do(3, "for host in $hosts; do ssh $host bash -e <<'EOF'\n"+encrypt+"\nEOF\ndone", "", "")
 	steps := rotationSteps(r.t, "Encryption keys")
 	for _, step := range []string{steps[0], steps[1], steps[1], steps[2]} { // the second step may be repeated

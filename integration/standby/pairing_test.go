@@ -12,14 +12,14 @@ import (
 )
 
 // expectNoMaster fails the test if clients or load balancers can discover a master in the cluster.
-func (s *site) expectNoMaster(readyz int) {
+func (s *site) expectNoMaster(readable int) {
 	s.t.Helper()
 	n := s.Nodes[0]
 	s.expect("ROLE", "slave")
 	if addr, err := testkit.QuerySentinel(n.SentinelAddr()); err == nil {
 		s.t.Errorf("the Sentinel port names %s", addr)
 	}
-	for path, want := range map[string]int{"/leader": http.StatusServiceUnavailable, "/readyz": readyz} {
+	for path, want := range map[string]int{"/leader": http.StatusServiceUnavailable, "/readable": readable, "/readyz": http.StatusOK} {
 		if got, text := harness.MustHTTPGet(s.t, n.MetricsURL()+path); got != want {
 			s.t.Errorf("%s returned %d %s, want %d", path, got, text, want)
 		}

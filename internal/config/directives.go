@@ -298,9 +298,10 @@ var clusterDirectives = []Directive{
 	},
 	{
 		Name: "expected-voters", Group: groupCluster, Default: "0", Mutable: true, Replicated: true,
-		Short: "Number of voters that the cluster should have; 0 disables automatic removals.",
-		Long: "While the cluster has more voters, the master removes any voter that has been unreachable for 80 election timeouts (20 s by default). " +
-			"While it has fewer, a removed node that is restarted discards its data and rejoins. " +
+		Short: "Number of voters that the cluster should have; 0 means no limit and no automatic removals.",
+		Long: "Additional nodes remain learners until a seat is vacant. " +
+			"While the cluster has more voters or such a learner, the master removes any voter that has been unreachable for 80 election timeouts (20 s by default). " +
+			"While it has fewer voters, a removed node that is restarted discards its data and rejoins. " +
 			"Nodes that bootstrap through `replicaof` wait for this many empty nodes, or 3 if it is 0. See [Scale a cluster](../guides/scale.md#add-or-remove-nodes).",
 		kind: intKind(func(c *Config) *int { return &c.ExpectedVoters }, 0, maxVoters),
 	},
@@ -433,14 +434,14 @@ var processDirectives = []Directive{
 	},
 	{
 		Name: "metrics-port", Group: groupProcess, Default: "9121",
-		Short: "HTTP port for the status page (/) and for /metrics, /healthz, /readyz and /leader.",
+		Short: "HTTP port for the status page (/) and for /metrics, /healthz, /readyz, /readable and /leader.",
 		Long:  "0 disables it. If another process, such as a Redis exporter, is using the default port, the node logs a warning and starts without metrics.",
 		kind:  portKind(func(c *Config) *int { return &c.MetricsPort }),
 	},
 	{
 		Name: "metrics-requirepass", Group: groupProcess, Mutable: true, Secret: true,
 		Short: "Password for the status page and /metrics.",
-		Long: "Clients send it with HTTP Basic authentication, under any user name, or as a Bearer token. /healthz, /readyz and /leader need no credentials. " +
+		Long: "Clients send it with HTTP Basic authentication, under any user name, or as a Bearer token. /healthz, /readyz, /readable and /leader need no credentials. " +
 			"After ten failed attempts, a client address is limited to one attempt per second and otherwise receives status 429. " +
 			"Clients behind one proxy share that limit, so let Prometheus connect directly. " +
 			"Enable `metrics-tls` as well, or the password is sent unencrypted.",

@@ -46,8 +46,9 @@ func smallFiles(c *raftnode.Config) { c.Log.SegmentBytes, c.Space.Reserve = 4<<2
 
 // member is an in-process node run by a test.
 type member struct {
-	tb  testing.TB
-	cfg config.Config
+	tb   testing.TB
+	cfg  config.Config
+	tune func(*raftnode.Config) // may be nil
 
 	log   *testkit.LogBuffer
 	node  *Node // replaced on every start
@@ -119,7 +120,13 @@ func trio(tb testing.TB, own map[string][]string, directives ...string) []*membe
 func (m *member) start() {
 	m.tb.Helper()
 	cfg := m.cfg // open takes ownership of its argument
-	n, err := open(&Config{Extensions: onDisk, Tune: smallFiles, Directives: &cfg, Log: m.logger(), Version: "test"})
+	tune := func(c *raftnode.Config) {
+		smallFiles(c)
+		if m.tune != nil {
+			m.tune(c)
+		}
+	}
+	n, err := open(&Config{Extensions: onDisk, Tune: tune, Directives: &cfg, Log: m.logger(), Version: "test"})
 	if err != nil {
 		m.tb.Fatal(err)
 	}
@@ -286,6 +293,9 @@ func waitHealthy(tb testing.TB, all []*member) *member {
 			}
 			if m.node.roles.Role().Loading { // the role is updated after the cluster view
 				return fmt.Errorf("%s is loading", m.cfg.NodeID)
+			}
+			if v := master.node.raft.View(); m != master && !master.node.members.PeerReady(&v, m.node.members.Self().ID) {
+				return fmt.Errorf("the master does not know that %s is ready", m.cfg.NodeID)
 			}
 			if got := len(m.node.members.Committed()); got != len(all) {
 				return fmt.Errorf("%s has %d member records", m.cfg.NodeID, got)

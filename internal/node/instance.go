@@ -116,7 +116,8 @@ func (i *Instance) Done() <-chan struct{} { return i.done }
 
 var errStopped = errors.New("the node has stopped")
 
-// Ready returns nil if the node has caught up with its cluster and a master is known.
+// Ready returns nil if the node is ready, as defined by [monitor.Monitor.Ready]. A node may be
+// stopped whenever all the others are ready.
 func (i *Instance) Ready(ctx context.Context) error {
 	select {
 	case <-i.done:
@@ -152,8 +153,33 @@ func (i *Instance) WaitReady(ctx context.Context) error {
 // obtained after the call starts count.
 func (i *Instance) VerifyMaster(ctx context.Context) error { return i.node.status.VerifyMaster(ctx) }
 
-// HasQuorum reports whether this node is in contact with a quorum.
-func (i *Instance) HasQuorum() bool { return i.node.raft.View().Quorum }
+// AwaitsPeers reports whether this node lacks a quorum because other nodes have yet to be started.
+// It returns false if they are all running, even if they reject this node, because they may then be
+// serving clients. It blocks for up to a second per peer.
+func (i *Instance) AwaitsPeers(ctx context.Context) bool {
+	v := i.node.raft.View()
+	if v.Quorum {
+		return false
+	}
+
+	addrs := i.node.peerAddrs()
+	if len(addrs) == 0 {
+		addrs = i.node.settings.Config().Join
+	}
+	if len(addrs) == 0 {
+		return v.Cluster == "" || i.node.raft.Bootstrapping() // the peers are not known yet
+	}
+
+	dialer := net.Dialer{Timeout: time.Second}
+	for _, addr := range addrs {
+		conn, err := dialer.DialContext(ctx, "tcp", addr)
+		if err != nil {
+			return ctx.Err() == nil
+		}
+		_ = conn.Close()
+	}
+	return false
+}
 
 // Alive returns nil if the node has refreshed its role within the given time and its store is not
 // deadlocked. A long request that holds the store's lock does not count as a deadlock. Alive does

@@ -74,8 +74,29 @@ func TestWaitReadyReportsReason(t *testing.T) {
 	if err := i.WaitReady(ctx); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, monitor.ErrNotReady) {
 		t.Errorf("got %v", err)
 	}
-	if i.HasQuorum() {
-		t.Error("one node of three reports a quorum")
+	if !i.AwaitsPeers(t.Context()) {
+		t.Error("the first node of three is not waiting for the others")
+	}
+}
+
+// A node that its running peers reject must not complete its startup, or a rollout of a bad
+// configuration would continue with the next node.
+func TestRejectedNodeDoesNotAwaitPeers(t *testing.T) {
+	t.Parallel()
+	running := single(t, "cluster-secret", "right")
+
+	port := testkit.Ports(t)
+	m := &member{tb: t, cfg: *conf(t, "n2", port, "cluster-secret", "wrong",
+		"raft-announce", testkit.Loopback(port+2), "join", testkit.Loopback(running.cfg.RaftPort))}
+	m.start()
+	i := &Instance{node: m.node}
+	if i.AwaitsPeers(t.Context()) {
+		t.Error("the node is waiting for a peer that is running")
+	}
+
+	running.halt()
+	if !i.AwaitsPeers(t.Context()) {
+		t.Error("the node is not waiting for a peer that is stopped")
 	}
 }
 

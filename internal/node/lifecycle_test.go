@@ -274,8 +274,8 @@ func TestNodeWithoutPorts(t *testing.T) {
 	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t), "port", "0", "sentinel-port", "0", "metrics-port", "0")}
 	m.start()
 	testkit.Eventually(t, soon, "the node is master", func() error { return m.node.status.VerifyMaster(t.Context()) })
-	if i := (&Instance{node: m.node}); i.Alive(soon) != nil || !i.HasQuorum() {
-		t.Errorf("Alive() = %v, HasQuorum() = %t", i.Alive(soon), i.HasQuorum())
+	if i := (&Instance{node: m.node}); i.Alive(soon) != nil || i.AwaitsPeers(t.Context()) {
+		t.Errorf("Alive() = %v, AwaitsPeers() = %t", i.Alive(soon), i.AwaitsPeers(t.Context()))
 	}
 	m.halt()
 }

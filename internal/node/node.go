@@ -101,6 +101,7 @@ func (n *Node) assemble(s *servers, ext Extensions) error {
 	manager := membership.New(membership.Config{
 		Settings: s.settings, Raft: s.raft, FSM: s.fsm, Members: s.members, Roles: s.roles,
 		Handovers: handovers, Log: s.log, RemoveOnMaster: n.requestRemoval,
+		Ready:           status.IsReady,
 		Advice:          func() string { return status.Cluster(context.Background()).Verdict.Advice },
 		ConfigDiffering: s.reconciler.Differing,
 	})

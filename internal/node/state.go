@@ -63,7 +63,7 @@ func openReplica(b *base, args *Config, later *Node) (*replica, error) {
 	if c.Observe.PeerConnected = peerNames.Learn; c.Dial == nil {
 		c.Dial = peerNames.Dial
 	}
-	c.Source, c.Gossip = clusterSource{b, fsm, check}, crashLoop
+	c.Source, c.Gossip = clusterSource{b, fsm, check, later}, crashLoop
 	raft, err := raftnode.Open(c)
 	if err != nil {
 		return nil, fmt.Errorf("open cluster node: %w", err)
@@ -252,6 +252,7 @@ type clusterSource struct {
 	b     *base
 	fsm   *raftfsm.FSM
 	check *registry.SettingsCheck
+	later *Node
 }
 
 var _ raftnode.Source = clusterSource{}
@@ -262,7 +263,9 @@ func (s clusterSource) Established() uint64 { return s.b.roles.ServingTerm() }
 
 func (s clusterSource) Applied() uint64 { return s.fsm.Applied() }
 
-func (s clusterSource) Info() []byte { return s.b.members.Encode(s.check.Hashes()) }
+func (s clusterSource) Info() []byte {
+	return s.b.members.Encode(s.check.Hashes(), s.later.status.SelfReady())
+}
 
 // Time returns the current cluster time in ms, and whether it is known.
 func (s clusterSource) Time() (now int64, known bool) { return s.fsm.Now(), s.fsm.TimeKnown() }

@@ -136,7 +136,8 @@ func TestRemovedNodeWithOutdatedSecretKeepsItsData(t *testing.T) {
 func TestReadReplicaStaysANonvoter(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
-		c, _ := expectingCluster(t)
+		c, expected := expectingCluster(t)
+		expected.Store(4) // a seat is vacant
 		c.put("k", "v")
 		n4 := c.join("n4", "n1")
 		n4.cfg.ReadReplica = true
@@ -150,6 +151,7 @@ func TestReadReplicaStaysANonvoter(t *testing.T) {
 		for range 2 {
 			c.wipe("n4", "n4")
 			c.awaitValue(c.start("n4"), "k", "v")
+			c.awaitSeat(n4)
 			check()
 			c.kill("n4")
 			check()

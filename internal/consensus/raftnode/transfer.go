@@ -87,14 +87,36 @@ func (n *Node) CheckSuccessor(id string) error {
 	return nil
 }
 
-// AwaitFollower waits until the given node has acknowledged every entry that was committed at the
-// time of the call. After that, the node can be missing only the newest entries.
+// AwaitFollower waits until the given node has stored and applied the log as far as this node had
+// at the time of the call, so that it could serve clients right after an election. It also returns
+// nil if this node loses leadership.
 func (n *Node) AwaitFollower(ctx context.Context, id string) error {
-	r := n.host.Raft()
-	if r == nil || n.roster.Peer(id) == nil {
+	r, p := n.host.Raft(), n.roster.Peer(id)
+	if r == nil || p == nil {
 		return ErrNoSuccessor
 	}
-	return n.awaitAcked(ctx, r, id, r.CommitIndex())
+
+	applied := n.cfg.Source.Applied()
+	if err := n.awaitAcked(ctx, r, id, r.CommitIndex()); err != nil {
+		return err
+	}
+
+	var answered time.Duration
+	for {
+		report, sent := p.LastReport()
+		if report.Applied >= applied || r.State() != raft.Leader {
+			return nil
+		}
+
+		// Periodic pings would delay every handover, so ask again after each response.
+		if sent != answered {
+			answered = sent
+			n.prober.Ping(p)
+		}
+		if !clock.Sleep(ctx, transferPoll) {
+			return fmt.Errorf("%s has not applied the whole log: %w", id, ctx.Err())
+		}
+	}
 }
 
 // awaitAcked waits until a peer has acknowledged the given index or this node loses leadership.

@@ -37,7 +37,7 @@ type View struct {
 	Members  []roster.Member // the latest configuration, sorted; empty before Raft starts
 	Peers    []PeerView
 	Quorum   bool // a quorum, including this node, was in contact within two election timeouts
-	Ready    bool // the state machine has caught up since startup; never reset
+	Ready    bool // the state machine has caught up since startup; only a part of readiness
 	Pressure Pressure
 
 	expiry struct{ leader, quorum time.Duration } // when Leader and Quorum expire (clock.Boot)

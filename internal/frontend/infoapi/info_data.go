@@ -181,7 +181,8 @@ func (r *report) replicas() {
 	r.line("connected_slaves", len(up))
 	for i := range up {
 		host, port := r.c.Port().ReplicaAddr(&up[i])
-		r.line(fmt.Sprintf("slave%d", i), fmt.Sprintf("ip=%s,port=%d,state=online,offset=%d,lag=%d", host, port, up[i].Acked, up[i].Lag))
+		r.line(fmt.Sprintf("slave%d", i), fmt.Sprintf("ip=%s,port=%d,state=%s,offset=%d,lag=%d",
+			host, port, up[i].State(), up[i].Acked, up[i].Lag))
 	}
 }
 

@@ -122,6 +122,15 @@ type ReplicaState struct {
 	Acked   uint64   // highest log index that the replica has fsynced and acknowledged
 	Lag     int      // seconds since the last response
 	Up      bool     // the replica is reachable
+	Syncing bool     // the replica is not ready
+}
+
+// State returns the replica's state in INFO. Redis reports "send_bulk" during a full sync.
+func (r *ReplicaState) State() string {
+	if r.Syncing {
+		return "send_bulk"
+	}
+	return "online"
 }
 
 // Replication reports replication progress.

@@ -112,10 +112,19 @@ func (h *handover) runStep(ctx context.Context, step mastership.Step) mastership
 	return done
 }
 
-// prepare waits until the successor has all committed entries and is responsive. It blocks
+// prepare waits until the successor is ready, has applied the log and is responsive. It blocks
 // membership changes until the handover is complete.
 func (h *handover) prepare(ctx context.Context) error {
 	s := h.parent
+	for !s.ready(h.to) {
+		if !s.roles.IsMaster() {
+			return mastership.ErrNotMaster
+		}
+		if !clock.Sleep(ctx, pollInterval) {
+			return fmt.Errorf("%s is not ready: %w", h.to, ctx.Err())
+		}
+	}
+
 	release, err := s.cfg.Raft.Membership().Hold(ctx)
 	if err != nil {
 		return err

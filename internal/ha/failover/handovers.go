@@ -116,7 +116,10 @@ func (s *Handovers) Successor(id string) (string, error) {
 		return "", err
 	}
 	if id == "" {
-		best, _ := s.cfg.Raft.Successor(s.priority)
+		best, _ := s.cfg.Raft.Successor(s.priorityIfReady)
+		if best == "" {
+			best, _ = s.cfg.Raft.Successor(s.priority) // the handover waits until it is ready
+		}
 		if best == "" {
 			return "", ErrNoSuccessor
 		}
@@ -136,8 +139,20 @@ func (s *Handovers) priority(id string) int {
 	return s.roles.cfg.Members.Priority(&v, id)
 }
 
+func (s *Handovers) priorityIfReady(id string) int {
+	if !s.ready(id) {
+		return 0
+	}
+	return s.priority(id)
+}
+
+func (s *Handovers) ready(id string) bool {
+	v := s.cfg.Raft.View()
+	return s.roles.cfg.Members.PeerReady(&v, id)
+}
+
 func (s *Handovers) yield(v *raftnode.View) {
-	now, priority := s.roles.cfg.Clock.Boot(), s.priority
+	now, priority := s.roles.cfg.Clock.Boot(), s.priorityIfReady
 	var reason string
 	switch {
 	case now < s.nextYield:
@@ -149,7 +164,7 @@ func (s *Handovers) yield(v *raftnode.View) {
 			if slices.ContainsFunc(v.Peers, func(p raftnode.PeerView) bool { return p.ID == id && p.DiskLow }) {
 				return 0
 			}
-			return s.priority(id)
+			return s.priorityIfReady(id)
 		}
 	default:
 		return

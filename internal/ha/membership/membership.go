@@ -39,6 +39,7 @@ type Config struct {
 
 	// These functions return the values of the corresponding RAFT STATUS fields.
 	Advice          func() string
+	Ready           func() bool
 	ConfigDiffering func() string
 }
 
@@ -69,7 +70,7 @@ func (m *Manager) Status() []adminapi.Pair {
 		{Name: "voters", Value: strconv.Itoa(len(v.Voters))},
 		{Name: "members", Value: strconv.Itoa(len(v.Members))},
 		{Name: "quorum", Value: decimal.FormatBool(v.Quorum)},
-		{Name: "ready", Value: decimal.FormatBool(v.Ready)},
+		{Name: "ready", Value: decimal.FormatBool(m.cfg.Ready())},
 		{Name: "last-index", Value: number(s.LastIndex)},
 		{Name: "commit-index", Value: number(s.CommitIndex)},
 		{Name: "applied-index", Value: number(m.cfg.FSM.Applied())},
@@ -131,9 +132,11 @@ func (m *Manager) Remove(ctx context.Context, id string) error {
 func (m *Manager) remove(ctx context.Context, id string) error {
 	v, expected := m.cfg.Raft.View(), m.cfg.Members.ExpectedVoters()
 	p := v.Peer(id)
+	dispensable := len(v.Voters) > expected || len(v.Voters) == expected && m.cfg.Raft.Membership().HasCandidate()
+
 	switch {
 	case !m.cfg.Roles.Role().Master:
-	case len(v.Voters) <= expected && (id == v.Self || p != nil && p.Voter && p.Contact):
+	case !dispensable && (id == v.Self || p != nil && p.Voter && p.Contact):
 		return fmt.Errorf("%s is running and would rejoin, because expected-voters is %d; first lower that setting or add another node", id, expected)
 	case id == v.Self:
 		return m.removeSelf(ctx, id)

@@ -103,6 +103,8 @@ type attributes struct {
 	Priority  int               // replica-priority
 	Hashes    map[string]string `json:",omitempty"` // see SettingsCheck
 	Promotion *status.Change    `json:"Took,omitempty"`
+	// NotReady is negated because release 0.1.0 does not report readiness.
+	NotReady bool `json:",omitempty"`
 }
 
 type record struct {
@@ -123,9 +125,15 @@ func (r *record) wire() any {
 // defaultPriority is the replica-priority assumed for a node that has not sent its record.
 const defaultPriority = 100
 
-// Encode returns the local node's record, which includes the given settings hashes.
-func (r *Registry) Encode(hashes map[string]string) []byte {
-	local := record{entry: r.Local(), attrs: attributes{r.settings.Config().ReplicaPriority, hashes, r.promotion.Load()}}
+// Encode returns the local node's record, which includes the given settings hashes and readiness.
+func (r *Registry) Encode(hashes map[string]string, ready bool) []byte {
+	local := record{entry: r.Local(), attrs: attributes{
+		Priority:  r.settings.Config().ReplicaPriority,
+		Hashes:    hashes,
+		Promotion: r.promotion.Load(),
+		NotReady:  !ready,
+	}}
+
 	raw, err := json.Marshal(local.wire())
 	if err != nil {
 		panic(fmt.Sprintf("registry: encode record: %v", err)) //nolint:forbidigo // strings and numbers always encode
@@ -191,6 +199,12 @@ func (r *Registry) Priority(v *raftnode.View, id string) int {
 		return r.peerRecord(p).attrs.Priority
 	}
 	return defaultPriority
+}
+
+// PeerReady reports whether another node is reachable and was ready at its last ping.
+func (r *Registry) PeerReady(v *raftnode.View, id string) bool {
+	p := v.Peer(id)
+	return p != nil && p.Contact && p.Linked && !r.peerRecord(p).attrs.NotReady
 }
 
 // SetPromotion stores how the local node became master, so that the node's record can include it.

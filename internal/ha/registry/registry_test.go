@@ -47,7 +47,7 @@ func TestCommonLevel(t *testing.T) {
 				level, known := x.sent[id]
 				p := raftnode.PeerView{ID: id, Contact: id != x.away}
 				if known {
-					p.Info = New(&Advertiser{self: member(id, level)}, r.settings, nil).Encode(nil)
+					p.Info = New(&Advertiser{self: member(id, level)}, r.settings, nil).Encode(nil, true)
 				}
 				v.Peers = append(v.Peers, p)
 			}

@@ -50,6 +50,7 @@ func (r Replication) Replicas() []topology.ReplicaState {
 		list = append(list, topology.ReplicaState{
 			Host: m.DataHost, Port: m.DataPort, TLSPort: m.DataTLS, Cluster: m.ClusterAddr(),
 			Acked: r.raft.Acked(p.ID), Lag: int(p.Age.Seconds()), Up: p.Contact,
+			Syncing: !r.registry.PeerReady(&v, p.ID),
 		})
 	}
 	return list

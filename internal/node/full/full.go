@@ -71,7 +71,7 @@ func newHTTPServer(m *monitor.Monitor, timings metrics.Timings) *adminhttp.Serve
 	c := m.Config()
 	cfg := adminhttp.Config{
 		Metrics: metrics.Registry(m, timings), Status: m.Page, History: m.History,
-		Ready: m.Readable, Leader: m.VerifyMaster, Log: c.Log,
+		Ready: m.Ready, Readable: m.Readable, Leader: m.VerifyMaster, Log: c.Log,
 		Password: func() (current, old string) {
 			cfg := c.Settings.Config()
 			return cfg.MetricsRequirePass, cfg.MetricsRequirePassOld

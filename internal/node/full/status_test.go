@@ -90,7 +90,7 @@ func TestHealthEndpointsOfFencedCluster(t *testing.T) {
 	if <-b.Done(); b.Requests[0].Reply.IsError() {
 		t.Fatalf("fence: %s", b.Requests[0].Reply.Bytes())
 	}
-	for path, want := range map[string]int{"/healthz": 200, "/readyz": 503, "/leader": 503} {
+	for path, want := range map[string]int{"/healthz": 200, "/readyz": 200, "/readable": 503, "/leader": 503} {
 		if got, text := m.httpGet(path); got != want {
 			t.Errorf("%s returned %d, want %d: %s", path, got, want, text)
 		}

@@ -1,6 +1,6 @@
 // Package adminhttp serves the status page at /, the documentation under /docs/, Prometheus metrics
-// at /metrics, and the health checks /healthz, /readyz and /leader. It obtains all data through the
-// functions in Config.
+// at /metrics, and the health checks /healthz, /readyz, /readable and /leader. It obtains all data
+// through the functions in Config.
 package adminhttp
 
 import (
@@ -33,8 +33,10 @@ type Config struct {
 	// Password returns the password for all paths except the health checks, or "" for none, and an
 	// old one that is still accepted, or "". It must be safe for concurrent use.
 	Password func() (current, old string)
-	// Ready checks that the node can serve clients.
+	// Ready checks that the node is ready, so that another node may be stopped.
 	Ready Check
+	// Readable checks that the node is ready and its cluster serves reads.
+	Readable Check
 	// Leader checks that the node is confirmed as master.
 	Leader Check
 	Log    *slog.Logger
@@ -60,7 +62,7 @@ const (
 )
 
 // checks lists the health check paths, which never require credentials.
-var checks = []string{"/healthz", "/readyz", "/leader"}
+var checks = []string{"/healthz", "/readyz", "/readable", "/leader"}
 
 // Handler returns the handler for all paths. Health checks respond to GET and HEAD with status 200
 // on success, or with status 503 and the reason on failure.
@@ -74,6 +76,7 @@ func Handler(cfg Config) http.Handler {
 	}))
 	mux.Handle("GET /healthz", checkHandler(func(context.Context) error { return nil }))
 	mux.Handle("GET /readyz", checkHandler(cfg.Ready))
+	mux.Handle("GET /readable", checkHandler(cfg.Readable))
 	mux.Handle("GET /leader", checkHandler(cfg.Leader))
 	return requirePassword(mux, cfg.Password)
 }

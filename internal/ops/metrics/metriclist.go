@@ -35,7 +35,7 @@ var metrics = []metric{
 	{"redis_rdb_changes_since_last_save", "Commands applied since the last snapshot.", gauge, func(s *sample) float64 { return float64(s.saves.Changes) }},
 
 	{"holdfast_leader", "1 if this node is the master of its cluster, even if that cluster is a standby or is fenced.", gauge, func(s *sample) float64 { return boolValue(s.role.Master) }},
-	{"holdfast_ready", "1 once the node has caught up after startup.", gauge, func(s *sample) float64 { return boolValue(s.view.Ready) }},
+	{"holdfast_ready", "1 if the node is ready, as reported by /readyz.", gauge, func(s *sample) float64 { return boolValue(s.m.IsReady()) }},
 	{"holdfast_quorum", "1 while this node is in contact with a quorum and, if it is the master, can replicate log entries to a quorum.", gauge, func(s *sample) float64 { return boolValue(s.view.Quorum && !s.view.Local.Blocked) }},
 	{"holdfast_voters", "Number of voting members.", gauge, func(s *sample) float64 { return float64(len(s.view.Voters)) }},
 	{"holdfast_voters_reachable", "Number of voting members that this node can reach, including itself.", gauge, func(s *sample) float64 { return float64(s.votersReached()) }},
@@ -189,12 +189,12 @@ var families = []family{
 	}},
 	{"redis_connected_slave_offset_bytes", "Highest log index that a replica has acknowledged. Absent on replicas.", []string{"slave_ip", "slave_port", "slave_state"}, func(s *sample, send func(float64, ...string)) {
 		for _, r := range s.slaves() {
-			send(float64(r.Acked), r.Host, strconv.Itoa(r.Port), "online")
+			send(float64(r.Acked), r.Host, strconv.Itoa(r.Port), r.State())
 		}
 	}},
 	{"redis_connected_slave_lag_seconds", "Seconds since a replica last responded to this master. Absent on replicas.", []string{"slave_ip", "slave_port", "slave_state"}, func(s *sample, send func(float64, ...string)) {
 		for _, r := range s.slaves() {
-			send(float64(r.Lag), r.Host, strconv.Itoa(r.Port), "online")
+			send(float64(r.Lag), r.Host, strconv.Itoa(r.Port), r.State())
 		}
 	}},
 	{"redis_sentinel_master_status", "1 if the master is healthy.", []string{"master_name", "master_address", "master_status"}, func(s *sample, send func(float64, ...string)) {

@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/infoapi"
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 	"github.com/holdfast/holdfast/internal/security/certs"
-	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -25,7 +24,7 @@ func (m *Monitor) Info() infoapi.Info {
 		ExpiredFields: int64(stats.ExpiredFields),
 		Evicted:       int64(stats.Evicted),
 		Memory:        infoapi.MemoryLimits{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: m.cfg.Memory.Limit()},
-		Raft:          raftLines(&v, m.cfg.FSM, current.digest, m.cfg.Members.Self().Level),
+		Raft:          m.raftLines(&v, current.digest),
 		TLS:           tlsInfo(m.cfg.Certs),
 	}
 	if m.cfg.Reconciler.Differing() != "" {
@@ -56,9 +55,9 @@ func (m *Monitor) storeStats() storeStats {
 // StoreStats returns the store's statistics. It does not wait for a long request.
 func (m *Monitor) StoreStats() store.Stats { return m.storeStats().stats }
 
-// raftLines returns the Raft section of INFO. The highest apply level that this release supports is
-// passed in supported.
-func raftLines(v *raftnode.View, fsm *raftfsm.FSM, digest uint64, supported int) []config.Setting {
+// raftLines returns the Raft section of INFO.
+func (m *Monitor) raftLines(v *raftnode.View, digest uint64) []config.Setting {
+	fsm, supported := m.cfg.FSM, m.cfg.Members.Self().Level
 	role := "follower"
 	if v.Local.RaftLeader {
 		role = "leader"
@@ -70,7 +69,7 @@ func raftLines(v *raftnode.View, fsm *raftfsm.FSM, digest uint64, supported int)
 		{Name: "raft_term", Value: strconv.FormatUint(v.Term, 10)},
 		{Name: "raft_leader_id", Value: v.Leader},
 		{Name: "raft_established", Value: decimal.FormatBool(v.IsLeader)},
-		{Name: "raft_ready", Value: decimal.FormatBool(v.Ready)},
+		{Name: "raft_ready", Value: decimal.FormatBool(m.IsReady())},
 		{Name: "raft_quorum", Value: decimal.FormatBool(v.Quorum)},
 		{Name: "raft_applied_index", Value: strconv.FormatUint(fsm.Applied(), 10)},
 		{Name: "raft_digest", Value: strconv.FormatUint(digest, 16)},

@@ -112,21 +112,42 @@ func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
 // Config returns the components that m reads from. The result must not be modified.
 func (m *Monitor) Config() *Config { return &m.cfg }
 
-// ErrNotReady is returned when the node fails its readiness check.
+// ErrNotReady is returned when the node is not ready because it lacks data.
 var ErrNotReady = errors.New("the node has not caught up with the cluster")
 
-// Ready returns nil if this node has caught up with a working cluster. It ignores the primacy
-// state, because a node of a fenced cluster has still started successfully.
+// Ready is the definition of readiness. It returns nil if the cluster has a master and can rely on
+// this node, so that a node may be stopped whenever all the others are ready.
+//
+// Ready ignores the primacy state, because a fenced cluster needs rolling restarts too. A voter
+// also stays ready while another node is down, or load balancers would drop all nodes at once.
 func (m *Monitor) Ready(context.Context) error {
-	switch v := m.cfg.Raft.View(); {
+	v := m.cfg.Raft.View()
+	if v.Ready && v.Leader == "" {
+		return errors.New(m.localView(&v).Judge().Advice)
+	}
+	return m.checkSelf(&v)
+}
+
+// IsReady reports whether Ready would return nil.
+func (m *Monitor) IsReady() bool { return m.cfg.Raft.View().Leader != "" && m.SelfReady() }
+
+// SelfReady reports whether Ready would succeed if a master were known. Peers receive this part of
+// readiness, which an election does not invalidate. SelfReady does not block.
+func (m *Monitor) SelfReady() bool {
+	v := m.cfg.Raft.View()
+	return m.checkSelf(&v) == nil
+}
+
+func (m *Monitor) checkSelf(v *raftnode.View) error {
+	switch {
 	case !v.Ready, m.cfg.Store.Users() == nil, m.cfg.Store.Unloaded():
 		return ErrNotReady
-	case v.Leader == "":
-		return errors.New(m.localView(&v).Judge().Advice)
+	case m.lagging.Load() && !v.IsLeader: // a replica may finish a long script before the master
+		return ErrNotReady
 	case v.Local.Blocked:
 		return errors.New("log entries are not reaching a quorum; the network may be dropping large packets")
 	}
-	return nil
+	return m.cfg.Raft.CheckSeat()
 }
 
 // Readable returns nil if this node is ready and its cluster lets clients read keys.

@@ -276,7 +276,7 @@ func (m *Monitor) localView(v *raftnode.View) *status.Cluster {
 func (m *Monitor) selfStatus() *response {
 	v, disk := m.cfg.Raft.View(), m.cfg.Raft.Stats().Disk
 	s := &response{Masters: m.recentMasters(), Primacy: m.Primacy(), Replica: !m.cfg.Roles.IsMaster(), Node: status.Node{
-		Ready: v.Ready && !m.cfg.Store.Unloaded() && !m.lagging.Load(), Applied: m.cfg.FSM.Applied(),
+		Ready: m.SelfReady(), Applied: m.cfg.FSM.Applied(),
 		Health: status.Health{Low: disk.Low, DiskHung: disk.Hung, Blocked: v.Local.Blocked, Differs: m.cfg.Digests.Stats().Differs, Paused: m.cfg.CrashLoop.PausedBefore()},
 	}}
 	s.Node.ReadReplica, s.Node.Health.SlowSync = m.cfg.Settings.Config().ReadReplica, disk.SlowSync.Milliseconds()

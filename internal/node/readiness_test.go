@@ -1,0 +1,105 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/ha/mastership"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// stalledFSM applies no entries until resumed is closed.
+type stalledFSM struct {
+	raft.FSM
+	resumed chan struct{}
+}
+
+func (f stalledFSM) Apply(l *raft.Log) any {
+	<-f.resumed
+	return f.FSM.Apply(l)
+}
+
+// restartStalled restarts the node with a state machine that blocks until resume is called.
+func (m *member) restartStalled() (resume func()) {
+	m.tb.Helper()
+	m.halt()
+
+	resumed := make(chan struct{})
+	m.tune = func(c *raftnode.Config) { c.FSM = stalledFSM{c.FSM, resumed} }
+	m.start()
+
+	resume = sync.OnceFunc(func() { close(resumed) })
+	m.tb.Cleanup(resume)
+	return resume
+}
+
+// waitReplicaState waits until INFO on m lists the replica in the given state.
+func (m *member) waitReplicaState(replica *member, state string) {
+	m.tb.Helper()
+	testkit.Eventually(m.tb, soon, replica.cfg.NodeID+" is "+state, func() error {
+		info := m.info()
+		lines := info["slave0"] + " " + info["slave1"]
+		return testkit.Check(strings.Contains(lines, itoa(replica.cfg.Port)+",state="+state), "got %s", lines)
+	})
+}
+
+// P8: a replica that has the whole log but is still replaying it is neither online nor a successor,
+// even if it has the best priority.
+func TestReplayingReplicaIsNotASuccessor(t *testing.T) {
+	t.Parallel()
+	all := trio(t, nil)
+	master := waitMaster(t, all...)
+	replaying, ready := others(all, master)[0], others(all, master)[1]
+	id := replaying.cfg.NodeID
+
+	replaying.cfg.ReplicaPriority = 1
+	resume := replaying.restartStalled()
+	testkit.Eventually(t, soon, "the replica has the whole log", func() error {
+		v := master.node.raft.View()
+		current := master.node.raft.Acked(id) >= master.node.raft.Stats().LastIndex
+		return testkit.Check(current && master.node.members.Priority(&v, id) == 1, "not yet")
+	})
+	master.waitReplicaState(replaying, "send_bulk")
+	master.waitReplicaState(ready, "online")
+
+	if got, err := master.node.handovers.Successor(""); got != ready.cfg.NodeID {
+		t.Errorf("the successor is %q (%v), want %s", got, err, ready.cfg.NodeID)
+	}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	err := master.node.handovers.HandOver(ctx, mastership.Begin{To: id}, nil)
+	if !errors.Is(err, context.DeadlineExceeded) || master.node.handovers.Failed() != 0 {
+		t.Errorf("a handover to the replaying node paused the clients: %v", err)
+	}
+	// This is the only safeguard if the replica's release does not report readiness.
+	if err := master.node.raft.AwaitFollower(ctx, id); err == nil {
+		t.Error("AwaitFollower accepted a node that has applied nothing")
+	}
+
+	resume()
+	master.waitReplicaState(replaying, "online")
+}
+
+// A node that joins is not ready while it is a learner.
+func TestJoiningNodeIsReadyOnceItVotes(t *testing.T) {
+	t.Parallel()
+	master := single(t, "cluster-secret", "s")
+
+	port := testkit.Ports(t)
+	m := &member{tb: t, cfg: *conf(t, "n2", port, "cluster-secret", "s",
+		"raft-announce", testkit.Loopback(port+2), "join", testkit.Loopback(master.cfg.RaftPort))}
+	m.start()
+
+	testkit.Eventually(t, soon, "n2 is ready", func() error { return m.node.status.Ready(t.Context()) })
+	if got := master.node.raft.Membership().Voters(); got != 2 {
+		t.Errorf("n2 is ready, but the cluster has %d voters", got)
+	}
+}
