@@ -22,7 +22,6 @@ RUN CGO_ENABLED=0 go build -trimpath \
 FROM scratch AS frame
 COPY --chown=65532:65532 deploy/image/ /
 COPY --chown=0:0 LICENSE /licenses/
-LABEL org.opencontainers.image.source=https://github.com/holdfast/holdfast
 ENV HOLDFAST_DIR=/data
 USER 65532:65532
 WORKDIR /data

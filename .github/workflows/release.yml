@@ -8,7 +8,7 @@ jobs:
     timeout-minutes: 60
     permissions: {contents: write, packages: write, id-token: write, attestations: write}
     env:
-      REGISTRY: ghcr.io/${{ github.repository_owner }}
+      SOURCE_URL: ${{ github.server_url }}/${{ github.repository }}
     steps:
       # The upgrade test builds the previous release from the history.
       - uses: actions/checkout@v5
@@ -17,6 +17,8 @@ jobs:
       - uses: actions/setup-go@v6
         with: {go-version: "1.26", check-latest: true, cache: false}
       - uses: sigstore/cosign-installer@v4.0.0
+      - name: Derive the registry from the repository's owner
+        run: echo "REGISTRY=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" >>"$GITHUB_ENV" # must be lower case
       - name: Check that the tag matches CHANGELOG.md
         run: test "$GITHUB_REF_NAME" = "$(deploy/packages/version.sh)"
       - run: make test-full PART=upgrade

@@ -12,11 +12,8 @@ import (
 	"github.com/holdfast/holdfast/docs"
 )
 
-// Locations of the documents that the runbook links to.
-const (
-	onlineDocs  = "https://github.com/holdfast/holdfast/blob/main/docs/"
-	packageDocs = "/usr/share/doc/holdfast/"
-)
+// packageDocs is where the packages install the documents that the runbook links to.
+const packageDocs = "/usr/share/doc/holdfast/"
 
 func (p program) runbookCommand() *cobra.Command {
 	return &cobra.Command{
@@ -126,7 +123,7 @@ func (e runbookEntry) render() string {
 		if file, anchor, _ := strings.Cut(target, "#"); file == "" {
 			fmt.Fprintf(&b, "[%d] holdfast runbook %s\n", i+1, anchor)
 		} else {
-			fmt.Fprintf(&b, "[%d] %s\n    or %s\n", i+1, packageDocs+file, onlineDocs+target)
+			fmt.Fprintf(&b, "[%d] %s\n    or docs/%s in the source tree\n", i+1, packageDocs+file, target)
 		}
 	}
 	return b.String()

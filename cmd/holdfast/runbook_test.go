@@ -77,13 +77,13 @@ func TestRunbookCoversEveryAlert(t *testing.T) {
 			t.Fatal(err)
 		}
 		names := regexp.MustCompile(definition).FindAllStringSubmatch(string(text), -1)
-		links := regexp.MustCompile(onlineDocs+`runbook\.md#(\S+)`).FindAllStringSubmatch(string(text), -1)
+		links := regexp.MustCompile(`[Rr]unbook: holdfast runbook (\S+)`).FindAllStringSubmatch(string(text), -1)
 		if len(names) == 0 || len(names) != len(links) {
 			t.Fatalf("%s has %d alerts and %d runbook links", file, len(names), len(links))
 		}
 		for i, name := range names {
 			alerts = append(alerts, name[1])
-			for _, query := range []string{name[1], links[i][0]} {
+			for _, query := range []string{name[1], links[i][1], "runbook.md#" + links[i][1]} {
 				if got := searchAnchors(query); got != links[i][1] {
 					t.Errorf("%s: %s finds %q, want %q", file, query, got, links[i][1])
 				}

@@ -26,7 +26,7 @@ Resources:
     Properties:
       AlarmDescription: >-
         The cluster has no master. Reads and writes are unavailable.
-        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#no-master
+        Runbook: holdfast runbook no-master
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -44,7 +44,7 @@ Resources:
     Properties:
       AlarmDescription: >-
         One more node failure will cause a loss of quorum.
-        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-down
+        Runbook: holdfast runbook node-down
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Metrics:
@@ -71,7 +71,7 @@ Resources:
     Properties:
       AlarmDescription: >-
         Writes are being rejected because disk space is low.
-        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+        Runbook: holdfast runbook disk-full
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -89,7 +89,7 @@ Resources:
     Properties:
       AlarmDescription: >-
         Commands that add data are being rejected with OOM errors.
-        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
+        Runbook: holdfast runbook out-of-memory
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -107,7 +107,7 @@ Resources:
     Properties:
       AlarmDescription: >-
         A node is low on disk space.
-        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+        Runbook: holdfast runbook disk-full
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -125,7 +125,7 @@ Resources:
     Properties:
       AlarmDescription: >-
         Data has diverged between nodes.
-        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#digest-mismatch
+        Runbook: holdfast runbook digest-mismatch
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -143,7 +143,7 @@ Resources:
     Properties:
       AlarmDescription: >-
         A node is using more than 80% of system memory.
-        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
+        Runbook: holdfast runbook out-of-memory
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Metrics:
@@ -170,7 +170,7 @@ Resources:
     Properties:
       AlarmDescription: >-
         A node's CPU usage is above 80%.
-        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#high-latency
+        Runbook: holdfast runbook high-latency
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Metrics:
@@ -197,7 +197,7 @@ Resources:
     Properties:
       AlarmDescription: >-
         A node is close to maxclients and will soon reject connections.
-        Runbook: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clients-cannot-connect
+        Runbook: holdfast runbook clients-cannot-connect
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Metrics:

@@ -9,7 +9,6 @@ description: |
   Session store for web applications.
   Replaces three Redis servers and three Sentinels with three instances of one binary.
   After installing, edit /etc/holdfast/holdfast.conf and start the service.
-homepage: https://github.com/holdfast/holdfast
 license: BSD-3-Clause
 
 contents:

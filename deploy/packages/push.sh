@@ -2,6 +2,7 @@
 # Pushes the release in DIR to a registry: a multi-architecture image of its Linux archives as
 # REGISTRY/holdfast, and its chart as REGISTRY/charts/holdfast. It prints their digests as the lines
 # image=DIGEST and chart=DIGEST. Log in with "docker login" first. Requires buildah.
+# SOURCE_URL, if set, labels the image with its source repository.
 #
 #   deploy/packages/push.sh DIR REGISTRY
 set -euo pipefail
@@ -26,6 +27,7 @@ for archive in "$dist"/holdfast_"$version"_linux_*.tar.gz; do
 	name=$(basename "$archive" .tar.gz)
 	tar -xzf "$archive" -C "$work/context/bin" --strip-components=1 "$name/holdfast" "$name/THIRD_PARTY_LICENSES"
 	"${buildah[@]}" bud --quiet --format docker --target packed --platform "linux/${name##*_}" --manifest holdfast \
+		${SOURCE_URL:+--label "org.opencontainers.image.source=$SOURCE_URL"} \
 		--timestamp "$(stat --format=%Y "$work/context/bin/holdfast")" "$work/context" >&2
 done
 "${buildah[@]}" manifest push --quiet --all --format v2s2 --tls-verify=$tls --digestfile "$work/digest" \

@@ -1,7 +1,7 @@
 # Prometheus alerting rules for Holdfast.
 #
-# runbook_url points to the repository, because the affected node may be down. To read the same
-# entry offline, run "holdfast runbook ALERT".
+# The runbook annotation is the command that prints the alert's entry in the built-in runbook. It
+# needs no running node. Every node also serves the runbook at /docs/runbook on its metrics port.
 #
 # Each cluster is one Prometheus job whose name starts with "holdfast"; see prometheus.yaml.
 # A dead node exports no metrics, so the rules rely on those of the remaining nodes.
@@ -19,7 +19,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The cluster has no reachable master. Reads and writes are unavailable.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#no-master
+          runbook: holdfast runbook no-master
       - alert: HoldfastQuorumAtRisk
         expr: |
           max by (job) (holdfast_voters_reachable) - max by (job) (floor(holdfast_voters / 2)) <= 1
@@ -28,27 +28,27 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: One more node failure will cause a loss of quorum.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-down
+          runbook: holdfast runbook node-down
       - alert: HoldfastNodeDown
         expr: max by (job, peer) (holdfast_peer_up) == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} is unreachable from all other nodes."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-down
+          runbook: holdfast runbook node-down
       - alert: HoldfastNodeNotScraped
         expr: max by (job) (holdfast_voters_reachable) > count by (job) (redis_up)
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: A running node is not being scraped. Check the Prometheus targets.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-not-scraped
+          runbook: holdfast runbook node-not-scraped
       - alert: HoldfastFrequentFailovers
         expr: max by (job) (changes(holdfast_raft_term[1h])) > 4
         labels: {severity: warning}
         annotations:
           summary: The master has changed {{ $value }} times in the last hour.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#frequent-failovers
+          runbook: holdfast runbook frequent-failovers
 
       # Standby clusters and imports
       - alert: HoldfastStandbyLag
@@ -57,28 +57,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The standby is more than a minute behind. Unreplicated writes will be lost if the primary cluster fails.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
+          runbook: holdfast runbook standby-problems
       - alert: HoldfastFenced
         expr: max by (job) (holdfast_fenced) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The cluster is fenced and rejects reads and writes. Run holdfast status for the next step.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
+          runbook: holdfast runbook standby-problems
       - alert: HoldfastPeerProblem
         expr: max by (job) (holdfast_standby_problem) == 1
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: There is a replication problem with the standby, primary or import source. Run holdfast status for the cause.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
+          runbook: holdfast runbook standby-problems
       - alert: HoldfastPreflightFailing
         expr: max by (job) (holdfast_preflight_findings) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The preflight check is failing and would block a cutover or promotion. Run holdfast status for the findings.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
+          runbook: holdfast runbook standby-problems
 
       # Disks and backups
       - alert: HoldfastDiskFull
@@ -86,27 +86,27 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Writes are being rejected with MISCONF because disk space is low.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+          runbook: holdfast runbook disk-full
       - alert: HoldfastDiskLow
         expr: holdfast_disk_low == 1 or holdfast_disk_reserved == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is low on disk space."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+          runbook: holdfast runbook disk-full
       - alert: HoldfastDiskFillingUp
         expr: predict_linear(holdfast_disk_free_bytes[6h], 24 * 3600) < 0
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: The disk on {{ $labels.instance }} is predicted to fill up within 24 hours.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+          runbook: holdfast runbook disk-full
       - alert: HoldfastSnapshotsFailing
         expr: increase(holdfast_snapshot_errors_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is failing to take snapshots, so its log keeps growing."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+          runbook: holdfast runbook disk-full
       # The backup alerts aggregate by job so that a failover does not reset them.
       - alert: HoldfastNoBackup
         expr: max by (job) (holdfast_backup_restorable_timestamp_seconds) == 0
@@ -114,40 +114,40 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Backups are enabled, but no restorable backup is known.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
+          runbook: holdfast runbook backup-failures
       - alert: HoldfastBackupStale
         expr: max by (job) (holdfast_backup_age_seconds < Inf) > 600
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The newest restorable backup is {{ $value | humanizeDuration }} old."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
+          runbook: holdfast runbook backup-failures
       - alert: HoldfastBackupProblem
         expr: max by (job, reason) (holdfast_backup_alarm) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Backups need attention: {{ $labels.reason }}. Run holdfast status."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
+          runbook: holdfast runbook backup-failures
       - alert: HoldfastBackupGap
         expr: holdfast_backup_gap_seconds > 0
         labels: {severity: warning}
         annotations:
           summary: "The backups have a gap of {{ $value | humanizeDuration }}. Point-in-time recovery is not possible within it."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
+          runbook: holdfast runbook backup-failures
       - alert: HoldfastSlowDisk
         expr: holdfast_fsync_p999_seconds > holdfast_election_timeout_seconds / 4
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The disk on {{ $labels.instance }} is slow enough to cause a failover.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#slow-disk
+          runbook: holdfast runbook slow-disk
       - alert: HoldfastDiskStalled
         expr: holdfast_log_append_outstanding_seconds > 1
         labels: {severity: critical}
         annotations:
           summary: The disk on {{ $labels.instance }} is not responding.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#slow-disk
+          runbook: holdfast runbook slow-disk
 
       # Memory and clients
       - alert: HoldfastOutOfMemory
@@ -155,7 +155,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Commands that add data are being rejected with OOM errors.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
+          runbook: holdfast runbook out-of-memory
       - alert: HoldfastMemoryLow
         expr: |
           holdfast_memory_low == 1
@@ -164,13 +164,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is approaching a memory limit."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
+          runbook: holdfast runbook out-of-memory
       - alert: HoldfastEvictions
         expr: max by (job) (increase(redis_evicted_keys_total[5m])) > 0
         labels: {severity: warning}
         annotations:
           summary: Keys are being evicted because memory is low. Users may be logged out.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
+          runbook: holdfast runbook out-of-memory
       - alert: HoldfastKeysDisappeared
         expr: |
           max by (job) (sum by (job, instance) (redis_db_keys))
@@ -179,20 +179,20 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: More than half of the keys have disappeared in the last 15 minutes.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#missing-keys
+          runbook: holdfast runbook missing-keys
       - alert: HoldfastTooManyClients
         expr: redis_connected_clients / redis_max_clients > 0.8
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is close to maxclients and will soon reject connections."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clients-cannot-connect
+          runbook: holdfast runbook clients-cannot-connect
       - alert: HoldfastRequestAborted
         expr: increase(holdfast_request_aborts_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: A command, transaction or script exceeded a limit on {{ $labels.instance }} and was rolled back.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#request-aborted
+          runbook: holdfast runbook request-aborted
 
       # Data integrity, clocks and certificates
       - alert: HoldfastDigestMismatch
@@ -200,39 +200,39 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Data has diverged between nodes, possibly because of faulty memory.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#digest-mismatch
+          runbook: holdfast runbook digest-mismatch
       - alert: HoldfastCommandPanicked
         expr: holdfast_apply_panics_total > 0 or holdfast_client_panics_total > 0
         labels: {severity: warning}
         annotations:
           summary: A command panicked on {{ $labels.instance }}. Report this bug and attach the log.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#command-panicked
+          runbook: holdfast runbook command-panicked
       - alert: HoldfastClockSkew
         expr: abs(holdfast_clock_skew_seconds) > 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: The clock on {{ $labels.instance }} is off by {{ $value }} s.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clock-skew
+          runbook: holdfast runbook clock-skew
       - alert: HoldfastClocksDisagree
         expr: max by (job) (holdfast_clock_agreement) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The node clocks differ so much that no majority agrees on the time.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clock-skew
+          runbook: holdfast runbook clock-skew
       - alert: HoldfastClusterTimeJumped
         expr: max by (job) (increase(holdfast_clock_steps_total[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: Cluster time was stepped to match a majority of the node clocks. Keys may have expired early.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clock-skew
+          runbook: holdfast runbook clock-skew
       - alert: HoldfastCertificateExpiring
         expr: holdfast_certificate_expiry_seconds < 14 * 24 * 3600
         labels: {severity: warning}
         annotations:
           summary: "A certificate on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#certificate-expired
+          runbook: holdfast runbook certificate-expired
 
       # Network and settings
       - alert: HoldfastLargePacketsLost
@@ -240,7 +240,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The network between the nodes is dropping large packets.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#mtu-mismatch
+          runbook: holdfast runbook mtu-mismatch
       - alert: HoldfastReplicationLag
         expr: |
           holdfast_peer_lag_entries > 10000 and deriv(holdfast_peer_lag_entries[5m]) > 0
@@ -249,28 +249,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} is falling behind the master."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#replication-lag
+          runbook: holdfast runbook replication-lag
       - alert: HoldfastLeaseReadsDisabled
         expr: holdfast_lease_invalid{reason!~"read-mode|not-master"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Lease reads are disabled, so reads are slower. The reason is \"{{ $labels.reason }}\"."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#lease-reads-disabled
+          runbook: holdfast runbook lease-reads-disabled
       - alert: HoldfastSettingsMismatch
         expr: holdfast_settings_differ == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Settings differ between nodes, so clients may fail after a failover.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#settings-mismatch
+          runbook: holdfast runbook settings-mismatch
       - alert: HoldfastVersionMismatch
         expr: count by (job) (count by (job, holdfast_version) (redis_instance_info)) > 1
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: The nodes have been running different versions for more than an hour.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#rolling-upgrade
+          runbook: holdfast runbook rolling-upgrade
 
       # Session policies
       - alert: HoldfastSessionOwnersNotFound
@@ -283,13 +283,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Session policy {{ $labels.policy }} finds no owners, or cannot read many of its keys."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-owners-not-found
+          runbook: holdfast runbook session-owners-not-found
       - alert: HoldfastSessionTombstonesDropped
         expr: max by (job, policy) (increase(holdfast_session_tombstones_dropped_total[10m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "Session policy {{ $labels.policy }} is dropping tombstones early to save memory."
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-tombstones-dropped
+          runbook: holdfast runbook session-tombstones-dropped
 
       # Shards
       - alert: HoldfastSlotsNotServed
@@ -298,32 +298,32 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Some hash slots are not served. Run holdfast shard status.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shard-unavailable
+          runbook: holdfast runbook shard-unavailable
       - alert: HoldfastShardUnavailable
         expr: max by (job) (holdfast_shard_problem{problem="shard-unavailable"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: A node cannot reach a shard, or that shard has no master.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shard-unavailable
+          runbook: holdfast runbook shard-unavailable
       - alert: HoldfastShardNeedsRepair
         expr: max by (job) (holdfast_shard_problem{problem="shard-needs-repair"}) == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: A shard needs a repair, or is not part of the deployment. Run holdfast status.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shard-needs-repair
+          runbook: holdfast runbook shard-needs-repair
       - alert: HoldfastSlotMigrationStalled
         expr: max by (job) (holdfast_shard_problem{problem="slot-migration-stalled"}) == 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: A slot migration is stalled. Run holdfast shard status.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#slot-migration-stalled
+          runbook: holdfast runbook slot-migration-stalled
       - alert: HoldfastShardsDiffer
         expr: max by (job) (holdfast_shard_problem{problem="shards-differ"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Users, session policies or functions differ between shards.
-          runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shards-differ
+          runbook: holdfast runbook shards-differ

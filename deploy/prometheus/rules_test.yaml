@@ -154,7 +154,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: "The cluster has no reachable master. Reads and writes are unavailable."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#no-master
+              runbook: holdfast runbook no-master
 
   - name: All nodes are dead.
     interval: 1m
@@ -168,7 +168,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: "The cluster has no reachable master. Reads and writes are unavailable."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#no-master
+              runbook: holdfast runbook no-master
 
   - name: Prometheus has no targets.
     interval: 1m
@@ -179,7 +179,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: "The cluster has no reachable master. Reads and writes are unavailable."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#no-master
+              runbook: holdfast runbook no-master
 
   - name: One of three nodes is dead.
     interval: 1m
@@ -193,7 +193,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: "One more node failure will cause a loss of quorum."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-down
+              runbook: holdfast runbook node-down
 
   - name: The remaining nodes cannot reach n3.
     interval: 1m
@@ -207,7 +207,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, peer: n3}
             exp_annotations:
               summary: "n3 is unreachable from all other nodes."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-down
+              runbook: holdfast runbook node-down
 
   - name: A node is missing from the scrape targets.
     interval: 1m
@@ -222,7 +222,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "A running node is not being scraped. Check the Prometheus targets."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#node-not-scraped
+              runbook: holdfast runbook node-not-scraped
 
   - name: Elections happen repeatedly.
     interval: 1m
@@ -235,7 +235,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "The master has changed 5 times in the last hour."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#frequent-failovers
+              runbook: holdfast runbook frequent-failovers
 
   - name: A standby has lost contact with the primary cluster.
     interval: 1m
@@ -249,7 +249,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "The standby is more than a minute behind. Unreplicated writes will be lost if the primary cluster fails."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
+              runbook: holdfast runbook standby-problems
 
   - name: A cluster stays fenced.
     interval: 1m
@@ -263,7 +263,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "The cluster is fenced and rejects reads and writes. Run holdfast status for the next step."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
+              runbook: holdfast runbook standby-problems
 
   - name: A standby cannot log in to its primary cluster.
     interval: 1m
@@ -277,7 +277,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "There is a replication problem with the standby, primary or import source. Run holdfast status for the cause."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
+              runbook: holdfast runbook standby-problems
 
   - name: A standby lacks a user that its primary cluster has.
     interval: 1m
@@ -291,7 +291,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "The preflight check is failing and would block a cutover or promotion. Run holdfast status for the findings."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#standby-problems
+              runbook: holdfast runbook standby-problems
 
   - name: The master rejects writes.
     interval: 1m
@@ -304,7 +304,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
               summary: "Writes are being rejected with MISCONF because disk space is low."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+              runbook: holdfast runbook disk-full
 
   - name: Disk space is low.
     interval: 1m
@@ -318,7 +318,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
               summary: "b is low on disk space."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+              runbook: holdfast runbook disk-full
 
   - name: A node has released its disk reserve.
     interval: 1m
@@ -332,7 +332,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
               summary: "b is low on disk space."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+              runbook: holdfast runbook disk-full
 
   - name: Disk usage grows by 1 GB per hour.
     interval: 1m
@@ -345,7 +345,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "The disk on b is predicted to fill up within 24 hours."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+              runbook: holdfast runbook disk-full
 
   - name: A snapshot fails.
     interval: 1m
@@ -358,7 +358,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "b is failing to take snapshots, so its log keeps growing."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#disk-full
+              runbook: holdfast runbook disk-full
 
   - name: The backup target is down.
     interval: 1m
@@ -371,7 +371,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "The newest restorable backup is 12m 0s old."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
+              runbook: holdfast runbook backup-failures
 
   - name: No backup was ever saved, and the master changes.
     interval: 1m
@@ -387,7 +387,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: Backups are enabled, but no restorable backup is known.
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
+              runbook: holdfast runbook backup-failures
 
   - name: A clone saves to the same backup location.
     interval: 1m
@@ -400,7 +400,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, reason: conflict}
             exp_annotations:
               summary: "Backups need attention: conflict. Run holdfast status."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
+              runbook: holdfast runbook backup-failures
 
   - name: The backup target was down for longer than the log retention period.
     interval: 1m
@@ -414,7 +414,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "The backups have a gap of 2h 0m 0s. Point-in-time recovery is not possible within it."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#backup-failures
+              runbook: holdfast runbook backup-failures
 
   - name: An fsync takes a third of the election timeout.
     interval: 1m
@@ -428,7 +428,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "The disk on b is slow enough to cause a failover."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#slow-disk
+              runbook: holdfast runbook slow-disk
 
   - name: An append has been in flight for two seconds.
     interval: 1m
@@ -441,7 +441,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
               summary: "The disk on b is not responding."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#slow-disk
+              runbook: holdfast runbook slow-disk
 
   - name: The master rejects new data.
     interval: 1m
@@ -454,7 +454,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
               summary: "Commands that add data are being rejected with OOM errors."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
+              runbook: holdfast runbook out-of-memory
 
   - name: A process approaches its memory limit.
     interval: 1m
@@ -467,7 +467,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "b is approaching a memory limit."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
+              runbook: holdfast runbook out-of-memory
 
   - name: The dataset approaches maxmemory.
     interval: 1m
@@ -481,7 +481,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "b is approaching a memory limit."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
+              runbook: holdfast runbook out-of-memory
 
   - name: A key is evicted.
     interval: 1m
@@ -494,7 +494,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "Keys are being evicted because memory is low. Users may be logged out."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#out-of-memory
+              runbook: holdfast runbook out-of-memory
 
   - name: A client sends FLUSHALL.
     interval: 1m
@@ -508,7 +508,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: "More than half of the keys have disappeared in the last 15 minutes."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#missing-keys
+              runbook: holdfast runbook missing-keys
 
   - name: Nearly all connections are in use.
     interval: 1m
@@ -522,7 +522,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "b is close to maxclients and will soon reject connections."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clients-cannot-connect
+              runbook: holdfast runbook clients-cannot-connect
 
   - name: A node has a different digest.
     interval: 1m
@@ -536,7 +536,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: "Data has diverged between nodes, possibly because of faulty memory."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#digest-mismatch
+              runbook: holdfast runbook digest-mismatch
 
   - name: A command has panicked.
     interval: 1m
@@ -550,7 +550,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "A command panicked on b. Report this bug and attach the log."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#command-panicked
+              runbook: holdfast runbook command-panicked
 
   - name: A clock is slow by two seconds.
     interval: 1m
@@ -563,7 +563,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "The clock on b is off by 2 s."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clock-skew
+              runbook: holdfast runbook clock-skew
 
   - name: All clocks differ.
     interval: 1m
@@ -577,7 +577,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "The node clocks differ so much that no majority agrees on the time."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clock-skew
+              runbook: holdfast runbook clock-skew
 
   - name: Cluster time was stepped to match the clocks.
     interval: 1m
@@ -590,7 +590,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "Cluster time was stepped to match a majority of the node clocks. Keys may have expired early."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#clock-skew
+              runbook: holdfast runbook clock-skew
 
   - name: A certificate expires in a day.
     interval: 1m
@@ -603,7 +603,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b, port: data, certificate: server}
             exp_annotations:
               summary: "A certificate on b expires in 1d 0h 0m 0s."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#certificate-expired
+              runbook: holdfast runbook certificate-expired
 
   - name: Entries do not reach a node.
     interval: 1m
@@ -616,7 +616,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "The network between the nodes is dropping large packets."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#mtu-mismatch
+              runbook: holdfast runbook mtu-mismatch
 
   - name: A replica falls behind the master.
     interval: 1m
@@ -630,7 +630,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b, peer: n3}
             exp_annotations:
               summary: "n3 is falling behind the master."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#replication-lag
+              runbook: holdfast runbook replication-lag
 
   - name: A voter has a different election timeout.
     interval: 1m
@@ -643,7 +643,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b, reason: voters}
             exp_annotations:
               summary: "Lease reads are disabled, so reads are slower. The reason is \"voters\"."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#lease-reads-disabled
+              runbook: holdfast runbook lease-reads-disabled
 
   - name: A node has a different password.
     interval: 1m
@@ -656,7 +656,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "Settings differ between nodes, so clients may fail after a failover."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#settings-mismatch
+              runbook: holdfast runbook settings-mismatch
 
   - name: A node was missed during an upgrade.
     interval: 1m
@@ -670,7 +670,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "The nodes have been running different versions for more than an hour."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#rolling-upgrade
+              runbook: holdfast runbook rolling-upgrade
 
   - name: A request exceeds a limit once.
     interval: 1m
@@ -684,7 +684,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: "A command, transaction or script exceeded a limit on a and was rolled back."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#request-aborted
+              runbook: holdfast runbook request-aborted
       - {eval_time: 20m, alertname: HoldfastRequestAborted, exp_alerts: []}
 
   - name: One session policy finds no owners until a user logs in; others are indexing or unused.
@@ -710,7 +710,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, policy: web}
             exp_annotations:
               summary: "Session policy web finds no owners, or cannot read many of its keys."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-owners-not-found
+              runbook: holdfast runbook session-owners-not-found
       - {eval_time: 43m, alertname: HoldfastSessionOwnersNotFound, exp_alerts: []}
 
   - name: One session policy cannot read many keys and drops tombstones; another has a few locks.
@@ -728,14 +728,14 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, policy: web}
             exp_annotations:
               summary: "Session policy web finds no owners, or cannot read many of its keys."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-owners-not-found
+              runbook: holdfast runbook session-owners-not-found
       - eval_time: 8m
         alertname: HoldfastSessionTombstonesDropped
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, policy: web}
             exp_annotations:
               summary: "Session policy web is dropping tombstones early to save memory."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#session-tombstones-dropped
+              runbook: holdfast runbook session-tombstones-dropped
       - {eval_time: 20m, alertname: HoldfastSessionTombstonesDropped, exp_alerts: []}
 
   - name: The shards have every problem for 15 minutes, after which only one node is cut off.
@@ -754,7 +754,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: "Some hash slots are not served. Run holdfast shard status."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shard-unavailable
+              runbook: holdfast runbook shard-unavailable
       - {eval_time: 18m, alertname: HoldfastSlotsNotServed, exp_alerts: []}
       - eval_time: 12m
         alertname: HoldfastShardUnavailable
@@ -762,7 +762,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "A node cannot reach a shard, or that shard has no master."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shard-unavailable
+              runbook: holdfast runbook shard-unavailable
       - {eval_time: 18m, alertname: HoldfastShardUnavailable, exp_alerts: []}
       - eval_time: 12m
         alertname: HoldfastShardNeedsRepair
@@ -770,7 +770,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "A shard needs a repair, or is not part of the deployment. Run holdfast status."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shard-needs-repair
+              runbook: holdfast runbook shard-needs-repair
       - {eval_time: 18m, alertname: HoldfastShardNeedsRepair, exp_alerts: []}
       - eval_time: 12m
         alertname: HoldfastSlotMigrationStalled
@@ -778,7 +778,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "A slot migration is stalled. Run holdfast shard status."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#slot-migration-stalled
+              runbook: holdfast runbook slot-migration-stalled
       - {eval_time: 18m, alertname: HoldfastSlotMigrationStalled, exp_alerts: []}
       - eval_time: 12m
         alertname: HoldfastShardsDiffer
@@ -786,5 +786,5 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "Users, session policies or functions differ between shards."
-              runbook_url: https://github.com/holdfast/holdfast/blob/main/docs/runbook.md#shards-differ
+              runbook: holdfast runbook shards-differ
       - {eval_time: 18m, alertname: HoldfastShardsDiffer, exp_alerts: []}

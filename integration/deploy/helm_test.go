@@ -23,7 +23,8 @@ import (
 const (
 	chart = "deploy/helm/holdfast"
 	// requiredValues are the values that have no default.
-	requiredValues = "auth.existingSecret=sessions-admin,users.app.existingSecret=sessions-app"
+	requiredValues = "image.repository=registry.example.com/holdfast," +
+		"auth.existingSecret=sessions-admin,users.app.existingSecret=sessions-app"
 	// optionalObjects enables every object that is not rendered by default.
 	optionalObjects = "serviceMonitor.enabled=true,prometheusRule.enabled=true," +
 		"maintenance.args={version},maintenance.createVolume=true"
@@ -130,6 +131,7 @@ func TestHelmRejectsInvalidValues(t *testing.T) {
 		"config.join=other:16379":            "config.join is not allowed",
 		"config.requirepass=visible":         "use auth.existingSecret",
 		"config.masterauth=visible":          "through extraEnv",
+		"image.repository=":                  "image.repository is required",
 		"auth.existingSecret=":               "auth.existingSecret is required",
 		"users.app.existingSecret=":          "users.app.existingSecret is required",
 		"users.admin.rules=+@all":            "users.admin is not allowed",

@@ -74,8 +74,8 @@ func (s *shell) await(what string, cond func() error) {
 	})
 }
 
-// buildImages writes an archive for each image. Holdfast's image has two names: the chart's
-// default, and that of the version to which the guide upgrades.
+// buildImages writes an archive for each image. Holdfast's image has two names: those of the
+// versions that the guide installs and upgrades to.
 const buildImages = `
 buildah() { command buildah --storage-driver vfs --root "$PWD/store" --runroot "$PWD/store-run" "$@"; }
 mkdir -p context/{bin,deploy}
@@ -88,10 +88,8 @@ buildah bud --isolation chroot --file "$ROOT/Dockerfile" --target packed --tag h
 printf 'FROM scratch\nCOPY workload /\nUSER 65532\nENTRYPOINT ["/workload"]\n' >context/Dockerfile
 buildah bud --isolation chroot --tag workload context
 buildah push workload docker-archive:workload.tar:localhost/workload:test
-chart=$ROOT/deploy/helm/holdfast
-repository=$(helm show values "$chart" | sed -n 's/^  repository: //p')
-for tag in $(helm show chart "$chart" | sed -n 's/^appVersion: //p') "$NEXT_TAG"; do
-	buildah push holdfast "docker-archive:holdfast-$tag.tar:$repository:$tag"
+for tag in "$FIRST_TAG" "$NEXT_TAG"; do
+	buildah push holdfast "docker-archive:holdfast-$tag.tar:$REPOSITORY:$tag"
 done
 `
 
@@ -103,10 +101,13 @@ func startCluster(t *testing.T) *shell {
 		testkit.Unavailable(t, "building images and running pods require root")
 	}
 	testkit.Need(t, "buildah", "kubectl", "openssl")
+	guide := harness.ReadRepoFile(t, guidePath)
 	s := &shell{t: t, dir: testkit.DiskDir(t)}
 	s.env = []string{
 		"ROOT=" + testkit.Root(), "BINARY=" + testkit.Binary(t), "WORKLOAD=" + testkit.Program(t, "integration/kubernetes/workload"),
-		"NEXT_TAG=" + harness.Between(t, harness.ReadRepoFile(t, guidePath), "image: {tag: ", "}"),
+		"REPOSITORY=" + harness.Between(t, guide, "image: {repository: ", ","),
+		"FIRST_TAG=" + harness.Between(t, guide, ", tag: ", "}"),
+		"NEXT_TAG=" + harness.Between(t, guide, "image: {tag: ", "}"),
 		"PATH=" + s.dir + ":" + os.Getenv("PATH"), "KUBECONFIG=" + s.dir + "/kubeconfig", "KUBECACHEDIR=" + s.dir + "/cache", "NO_PROXY=*",
 	}
 	s.run(`ln -s "$(CGO_ENABLED=0 GOWORK=off go -C "$ROOT" tool -n -modfile=tools/helm.mod helm)" helm`)

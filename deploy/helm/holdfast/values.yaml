@@ -1,7 +1,8 @@
 # See docs/guides/kubernetes.md for installation and operating procedures.
 
 image:
-  repository: ghcr.io/holdfast/holdfast
+  # Required. The repository to which you have pushed the image; see docs/guides/install.md.
+  repository: ""
   # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
