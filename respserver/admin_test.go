@@ -25,7 +25,7 @@ func (f *fakeMembers) Members() []adminapi.MemberState        { return nil }
 func (f *fakeMembers) Remove(context.Context, string) error   { return f.err }
 func (f *fakeMembers) Transfer(context.Context, string) error { return f.err }
 
-func (f *fakeMembers) ChangeSecret(_ context.Context, secret string) ([]string, error) {
+func (f *fakeMembers) ChangeSecret(_ context.Context, secret string, _ ...string) ([]string, error) {
 	f.secrets = append(f.secrets, secret)
 	return nil, f.err
 }

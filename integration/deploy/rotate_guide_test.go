@@ -1,6 +1,7 @@
 package deploy_test
 
 import (
+	"bufio"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -21,10 +22,10 @@ func rotationSteps(t testing.TB, heading string) []string {
 	return codeBlocks(t, "rotate.md", heading, "sh")
 }
 
-// rotationScript returns a step along with the function and the variables that the guide defines.
+// rotationScript returns a step along with the functions and the variables that the guide defines.
 func rotationScript(t testing.TB, hosts []string, step, old, next string) string {
 	t.Helper()
-	return fmt.Sprintf("%s\nhosts=%q old=%s new=%s\n%s", rotationSteps(t, "Before you start")[0], strings.Join(hosts, " "), old, next, step)
+	return fmt.Sprintf("%s\nhosts=%q old=%s new=%s\n%s", strings.Join(rotationSteps(t, "Before you start"), "\n"), strings.Join(hosts, " "), old, next, step)
 }
 
 // rotation follows docs/guides/rotate.md while applications are writing.
@@ -135,6 +136,26 @@ func (r *rotation) rotatePassword(heading string, login *deployment.Login, port 
 	}
 }
 
+// deploy follows deploy.md on the first three hosts.
+func (r *rotation) deploy() {
+	t := r.t
+	setup := codeBlocks(t, "deploy.md", "2. Write the configuration", "sh")[0]
+	r.run(t, setup+"\n"+codeBlocks(t, "deploy.md", "3. Install the configuration", "sh")[0])
+
+	file := r.run(t, "cat holdfast.conf")
+	r.app.Data.Password = harness.Between(t, file, "\nrequirepass ", "\n")
+	r.app.Sentinel.Password = harness.Between(t, file, "\nsentinel-requirepass ", "\n")
+
+	r.system = &deployment.System{Name: "deploy.md"}
+	for i, host := range r.hosts[:3] {
+		r.services = append(r.services, r.service(t, i))
+		r.system.Machines = append(r.system.Machines, &deployment.Machine{
+			Data: host + ":6379", Sentinel: host + ":26379", Credentials: r.app, Processes: r.services[i : i+1],
+		})
+	}
+	r.system.Start(t)
+}
+
 func dataPort(m *deployment.Machine) string     { return m.Data }
 func sentinelPort(m *deployment.Machine) string { return m.Sentinel }
 
@@ -147,18 +168,7 @@ func TestRotateRequirepassWithDebianPackage(t *testing.T) {
 	if r == nil {
 		return
 	}
-	r.run(t, setup+"\n"+codeBlocks(t, "deploy.md", "3. Install the configuration", "sh")[0])
-	file := r.run(t, "cat holdfast.conf")
-	r.app.Data.Password = harness.Between(t, file, "\nrequirepass ", "\n")
-	r.app.Sentinel.Password = harness.Between(t, file, "\nsentinel-requirepass ", "\n")
-	r.system = &deployment.System{Name: "deploy.md"}
-	for i, host := range r.hosts {
-		r.services = append(r.services, r.service(t, i))
-		r.system.Machines = append(r.system.Machines, &deployment.Machine{
-			Data: host + ":6379", Sentinel: host + ":26379", Credentials: r.app, Processes: r.services[i : i+1],
-		})
-	}
-	r.system.Start(t)
+	r.deploy()
 	r.redeploy()
 	r.rotatePassword("requirepass and", &r.app.Data, dataPort)
 	if testkit.Full() {
@@ -181,8 +191,8 @@ func TestRotateRequirepassWithDebianPackage(t *testing.T) {
 	}
 }
 
-// P1, P8: every secret of the cluster in secure.md and its standby is replaced as the guide says,
-// and applications see no error.
+// P1, P8: deploy.md, secure.md and rotate.md work one after another on the same hosts. Every secret
+// of the cluster and its standby is replaced, and applications see no error during the rotations.
 func TestRotateEverySecretWithDebianPackage(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t)
@@ -190,14 +200,35 @@ func TestRotateEverySecretWithDebianPackage(t *testing.T) {
 	if r == nil {
 		return
 	}
+
+	r.deploy()
+	r.redeploy()
+	r.rotateClusterSecret()
+	r.finish()
+	r.apps = nil
+	if _, err := r.system.Machines[r.system.WaitSettled(t)].Query("SET", "deployed", "kept"); err != nil {
+		t.Fatal(err)
+	}
+	deployed := r.app.Data
+
 	primary := *r.workstation
 	primary.hosts = r.hosts[:3]
-	r.system = followRecipe(t, &primary)
+	r.system = followRecipe(t, &primary, r.services...)
+	r.services = nil
 	for _, m := range r.system.Machines {
 		r.services = append(r.services, m.Processes...)
 	}
 	r.app = r.login(t, deployment.Login{User: "app", Password: "app.password"}, deployment.Login{Password: "sentinel.password"})
+	r.disconnectUser()
 	r.redeploy()
+
+	master := r.system.Machines[r.system.WaitSettled(t)]
+	if got, err := master.Query("GET", "deployed"); string(got.Text) != "kept" {
+		t.Errorf("a key from before secure.md: %v, %v", got, err)
+	}
+	if _, err := r.app.Query(master.Data, deployed, "PING"); err == nil {
+		t.Error("the password from deploy.md is still valid")
+	}
 
 	r.rotateClusterSecret()
 	r.rotateEncryptionKey()
@@ -211,18 +242,44 @@ func TestRotateEverySecretWithDebianPackage(t *testing.T) {
 	r.finish()
 }
 
+// disconnectUser checks the command that closes the connections of the user "app".
+func (r *rotation) disconnectUser() {
+	conn, err := r.app.TLS.Dial(r.system.Machines[2].Data)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer conn.Close()
+
+	replies := bufio.NewReader(conn)
+	send := func(line string) (string, error) {
+		if _, err := fmt.Fprint(conn, line, "\r\n"); err != nil {
+			return "", err
+		}
+		return replies.ReadString('\n')
+	}
+	if reply, err := send("AUTH app " + r.app.Data.Password); reply != "+OK\r\n" {
+		r.t.Fatalf("AUTH: %q, %v", reply, err)
+	}
+
+	r.run(r.t, rotationScript(r.t, r.hosts[:3], rotationSteps(r.t, "Password of a user")[2], "", ""))
+	if reply, err := send("PING"); err == nil {
+		r.t.Errorf("the connection is still open: %q", reply)
+	}
+}
+
 // rotateClusterSecret also checks that a node can rejoin with the new secret alone.
 func (r *rotation) rotateClusterSecret() {
 	steps := rotationSteps(r.t, "Cluster secret")
-	r.supervise(r.t, r.services, rotationScript(r.t, r.hosts[:3], steps[0], "", rand.Text()))
+	next := rand.Text()
+	r.await(rotationScript(r.t, r.hosts[:3], steps[0], "", next), func(out string) bool {
+		return slices.Contains(strings.Split(out, "\n"), "OK")
+	})
 	r.await("ssh 10.0.0.1 holdfast status", func(out string) bool {
 		return strings.Contains(out, "n1, n2 and n3 differs from the cluster's in cluster-secret. To apply it, use RAFT SECRET")
 	})
+	r.do(3, steps[1], "", next)
+
 	master := r.system.WaitSettled(r.t)
-	flags, _, _ := strings.Cut(guideBlocks(r.t, "6. ")[0], "\n")
-	if out := r.run(r.t, flags+"\n"+strings.Replace(steps[1], "10.0.0.1", r.hosts[master], 1)); out != "OK\n" {
-		r.t.Fatalf("RAFT SECRET printed %s", out)
-	}
 	r.do(3, "ssh "+r.hosts[(master+1)%3]+` 'systemctl stop holdfast; find /var/lib/holdfast -mindepth 1 -delete; systemctl start holdfast'`, "", "")
 	r.await("ssh 10.0.0.1 holdfast status", func(out string) bool { return strings.Contains(out, "tolerates 1 node failure") })
 }
@@ -301,7 +358,11 @@ func (r *rotation) rotateCertificates() {
 	r.run(r.t, "cp -r certs/app renewed")
 	r.app.TLS = files("renewed")
 	r.redeploy()
-	r.do(3, steps[1]+"\n"+steps[0], "", "")
+	r.run(r.t, steps[1]+"\n"+steps[0])
+	r.await("ssh 10.0.0.1 holdfast status", func(out string) bool {
+		return strings.Contains(out, "n1, n2 and n3 specify settings that are not in effect: the removal of a CA")
+	})
+	r.do(3, steps[2], "", "")
 	revoked := deployment.Credentials{TLS: files("revoked")}
 	revoked.TLS.CA = r.app.TLS.CA
 	for _, m := range r.system.Machines {

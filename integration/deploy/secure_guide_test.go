@@ -112,8 +112,9 @@ func TestSecureGuideWithDebianPackage(t *testing.T) {
 	}
 }
 
-// followRecipe runs the steps that create the cluster, and those that show it working.
-func followRecipe(t testing.TB, w *workstation) *deployment.System {
+// followRecipe runs the steps that create the cluster, and those that show it working. running
+// holds the services that the hosts already run, if any.
+func followRecipe(t testing.TB, w *workstation, running ...*testkit.Process) *deployment.System {
 	t.Helper()
 	advice := harness.Between(t, w.step(t, "1. "), "configuration of every node:\n", "\n\n")
 	w.step(t, "2. ")
@@ -124,7 +125,7 @@ func followRecipe(t testing.TB, w *workstation) *deployment.System {
 		}
 	}
 	w.step(t, "3. ")
-	w.step(t, "4. ")
+	w.supervise(t, running, guideBlocks(t, "4. ")[0])
 	operator := deployment.Login{User: "operator", Password: "operator.password"}
 	system := &deployment.System{Name: "secure.md"}
 	for i, host := range w.hosts {

@@ -30,7 +30,7 @@ exec nsenter --net="$ROOTS/$1.net" chroot "$ROOTS/$1" env -i PATH=/usr/local/bin
 
 // createHost builds the root directory of host $1 as a private overlay of this machine's system
 // directories. On the host, sudo does nothing and systemctl records its arguments. To start or
-// stop the service, systemctl then waits for workstation.supervise to delete the record.
+// stop an enabled service, systemctl then waits for workstation.supervise to delete the record.
 const createHost = `root=$ROOTS/$1
 mkdir -p $root/{dev,proc,run,tmp}
 for dir in etc usr var; do
@@ -47,6 +47,8 @@ printf '#!/bin/sh\nexec "$@"\n' | install /dev/stdin $root/usr/local/bin/sudo
 install /dev/stdin $root/usr/local/bin/systemctl <<'EOF'
 #!/bin/sh
 echo "$@" >/run/systemctl
+[ -e /run/enabled ] || [ $1 != stop ] || exit 0
+[ $1 != enable ] || touch /run/enabled
 case $1 in start | stop | restart) timeout 300 sh -c 'while [ -e /run/systemctl ]; do sleep 0.05; done' ;; esac
 EOF
 cp *.deb $root/tmp/holdfast.deb
@@ -98,7 +100,7 @@ func (w *workstation) supervise(t testing.TB, services []*testkit.Process, scrip
 		out, err = w.try(t, script)
 		done <- err
 	}()
-	testkit.Eventually(t, time.Duration(len(services))*harness.Timeout, script, func() error {
+	testkit.Eventually(t, time.Duration(max(1, len(services)))*harness.Timeout, script, func() error {
 		for i, p := range services {
 			request, _ := os.ReadFile(record(i)) // missing between requests
 			verb := strings.TrimSuffix(string(request), " holdfast\n")

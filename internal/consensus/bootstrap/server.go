@@ -84,7 +84,15 @@ func (s *Server) handleJoin(ctx context.Context, hello *peerconn.Hello, e *joinR
 	if err := s.checkReachable(ctx, hello); err != nil {
 		return rejection(err)
 	}
-	term, added, err := s.changer.Admit(ctx, hello.From, hello.Addr, former)
+
+	// A rotation gives the new secret to every member, so the old one must not admit any more.
+	checkSecret := func() error {
+		if !hello.AuthenticatedWith(s.store.Secrets.Current().Latest()) {
+			return errors.New("the cluster secret is being replaced: configure the new one on this node")
+		}
+		return nil
+	}
+	term, added, err := s.changer.Admit(ctx, hello.From, hello.Addr, former, checkSecret)
 	if err != nil {
 		return rejection(err)
 	}

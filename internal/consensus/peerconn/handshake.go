@@ -151,6 +151,11 @@ func (r *RejectedError) Error() string {
 	return fmt.Sprintf("rejected with code %d", r.Verdict)
 }
 
+// AuthenticatedWith reports whether the handshake that produced h used the given cluster secret.
+func (h *Hello) AuthenticatedWith(secret []byte) bool {
+	return hmac.Equal(h.key, DeriveKey(string(secret)))
+}
+
 // DeriveKey returns the handshake key for a cluster secret.
 func DeriveKey(secret string) []byte {
 	sum := sha256.Sum256([]byte("holdfast node secret\x00" + secret))

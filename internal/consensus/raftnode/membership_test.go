@@ -170,9 +170,10 @@ func TestChangesPreserveQuorum(t *testing.T) {
 			t.Errorf("Remove on a follower: got %v, want ErrNotMaster", err)
 		}
 		expectError("not a member", l.node.Membership().Remove(ctx, "n9"))
-		_, _, err := l.node.Membership().Admit(ctx, "n9", rest[0].cfg.Bind, "")
+		authorized := func() error { return nil }
+		_, _, err := l.node.Membership().Admit(ctx, "n9", rest[0].cfg.Bind, "", authorized)
 		expectError("is already the address of", err)
-		_, _, err = l.node.Membership().Admit(ctx, "n9", "nowhere", "")
+		_, _, err = l.node.Membership().Admit(ctx, "n9", "nowhere", "", authorized)
 		expectError("not in host:port format", err)
 		c.kill(rest[1].id)
 		c.eventually("the failure is detected", func() bool {

@@ -96,6 +96,51 @@ func TestSecretChangesWhileNodesRun(t *testing.T) {
 	})
 }
 
+// P7: a node that has only the old secret does not receive the new one, whether it joined before
+// the rotation or tries to join during it.
+func TestIntruderDoesNotReceiveTheNewSecret(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := startCluster(t, nil)
+		c.put("k", "1")
+		l := c.leader()
+		absent := c.others(l)[0]
+
+		intruder := c.join("n4", l.id)
+		intruder.cfg.ReadReplica = true
+		c.start(intruder.id)
+		c.awaitValue(intruder, "k", "1")
+
+		_, err := l.node.Rotation().Rotate(t.Context(), "new", "n1", "n2", "n3")
+		if err == nil || !strings.Contains(err.Error(), "member n4") || slices.Contains(l.node.Secrets(), "new") {
+			t.Fatalf("rotation with an unlisted member: %v", err)
+		}
+
+		c.kill(intruder.id)
+		c.change("removal", "is not a member", func(ctx context.Context, n *raftnode.Node) error {
+			return n.Membership().Remove(ctx, intruder.id)
+		})
+		c.kill(absent.id) // keeps the rotation from completing
+		if _, err := l.node.Rotation().Rotate(t.Context(), "new", "n1", "n2", "n3"); err != nil {
+			t.Fatal(err)
+		}
+
+		intruder.wipe(t)
+		c.start(intruder.id)
+		c.eventually("the intruder is rejected", func() bool {
+			return strings.Contains(intruder.node.View().Local.Waiting, "secret is being replaced")
+		})
+		c.kill(intruder.id)
+
+		// A member that is rebuilt with the new secret lets the rotation complete.
+		absent.wipe(t)
+		absent.cfg.Secret = "new"
+		c.start(absent.id)
+		c.awaitSecret("new")
+		c.awaitValue(absent, "k", "1")
+	})
+}
+
 // P7: a handshake that starts before its secret is retired cannot complete afterward.
 func TestHandshakeFailsAfterSecretIsRetired(t *testing.T) {
 	t.Parallel()

@@ -74,9 +74,13 @@ func (m *Changer) Hold(ctx context.Context) (release func(), err error) {
 
 // Admit adds an empty node as a nonvoter. former is the node's ID before it lost its disk, or "";
 // that member is removed first. Admit returns the current term and the configuration that added the
-// node.
-func (m *Changer) Admit(ctx context.Context, id, addr, former string) (term uint64, added roster.Configuration, err error) {
+// node. authorize can reject the node, and is called while no secret rotation can start.
+func (m *Changer) Admit(ctx context.Context, id, addr, former string, authorize func() error) (term uint64, added roster.Configuration, err error) {
 	err = m.change(ctx, func(c *change) error {
+		if err := authorize(); err != nil {
+			return err
+		}
+
 		if _, member := roster.Find(c.Members, former); member {
 			if p := m.cfg.Roster.Peer(former); p != nil && p.AnsweredWithin(max(peernet.MinGracePeriod, m.cfg.Host.ContactWindow())) {
 				return fmt.Errorf("%s was reachable a moment ago: waiting to confirm that it is down before replacing it", former)

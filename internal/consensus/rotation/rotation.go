@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -168,7 +169,10 @@ var ErrSecretUnknown = errors.New("the new secret is not yet stored on a quorum;
 
 // Rotate rotates the cluster secret and must be called on the leader. It returns the IDs of
 // unreachable members. Both secrets stay valid until those members return and receive the new one.
-func (s *Rotator) Rotate(ctx context.Context, secret string) (waitsFor []string, err error) {
+//
+// Every member receives the new secret, including one that joined with a leaked secret. If trusted
+// lists any node IDs, Rotate therefore fails if the cluster has a member that is not among them.
+func (s *Rotator) Rotate(ctx context.Context, secret string, trusted ...string) (waitsFor []string, err error) {
 	if secret == "" || len(secret) > datadir.MaxSecretBytes {
 		return nil, fmt.Errorf("the secret must be 1 to %d bytes long", datadir.MaxSecretBytes)
 	}
@@ -177,7 +181,7 @@ func (s *Rotator) Rotate(ctx context.Context, secret string) (waitsFor []string,
 	if err := s.proceed(ctx); err != nil { // a member may have a newer set
 		s.cfg.Host.Log.Debug("failed to synchronize the cluster secret before rotating it", "err", err)
 	}
-	if err := s.start(ctx, []byte(secret)); err != nil {
+	if err := s.start(ctx, []byte(secret), trusted); err != nil {
 		return nil, err
 	}
 	if err := s.proceed(ctx); err != nil {
@@ -206,8 +210,14 @@ func (s *Rotator) Status() (changing bool, waitsFor []string) {
 	return changing, waitsFor
 }
 
-func (s *Rotator) start(ctx context.Context, secret []byte) error {
+func (s *Rotator) start(ctx context.Context, secret []byte, trusted []string) error {
 	return s.replace(ctx, func(old *datadir.SecretSet, term uint64) (next datadir.SecretSet, err error) {
+		// No node can join after this check: membership changes are blocked until the new set is
+		// stored, and from then on joining requires the new secret.
+		if err := s.checkMembers(trusted); err != nil {
+			return next, err
+		}
+
 		switch {
 		case bytes.Equal(old.Latest(), secret):
 			return *old, nil
@@ -216,6 +226,21 @@ func (s *Rotator) start(ctx context.Context, secret []byte) error {
 		}
 		return old.StartRotation(secret, term, len(s.cfg.Roster.Members()) < 2), nil
 	})
+}
+
+// checkMembers returns an error if trusted is not empty and omits a member.
+func (s *Rotator) checkMembers(trusted []string) error {
+	if len(trusted) == 0 {
+		return nil
+	}
+
+	for _, m := range s.cfg.Roster.Members() {
+		if !slices.Contains(trusted, m.ID) {
+			return fmt.Errorf("member %s at %s is not listed but would receive the new secret; "+
+				"list it, or remove it with RAFT REMOVE", m.ID, m.Addr)
+		}
+	}
+	return nil
 }
 
 // send sends this node's secret set to a member and adopts the member's set if that is newer.

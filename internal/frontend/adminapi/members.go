@@ -17,7 +17,8 @@ type Members interface {
 	// ChangeSecret rotates the cluster secret. If secret is empty, the configured secret is used.
 	// ChangeSecret returns the nodes that have not received the new secret yet; the old one remains
 	// valid until they have.
-	ChangeSecret(ctx context.Context, secret string) (pending []string, err error)
+	// Unless trusted is empty, it must list all members.
+	ChangeSecret(ctx context.Context, secret string, trusted ...string) (pending []string, err error)
 }
 
 // MemberState is the local node's view of a member.

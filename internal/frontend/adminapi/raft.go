@@ -12,7 +12,9 @@ func (a api) raftSpec() *command.Spec {
 	snapshot := nodeSpec("snapshot", 2, "", "Takes a snapshot and compacts the log.",
 		func(c Conn, _ [][]byte) resp.Value { return c.Save() })
 	snapshot.Complexity = "O(N) where N is the total number of keys in all databases"
-	secret := nodeSpec("secret", -2, "[secret]", "Changes the cluster secret to the given value, or to the configured one if none is given.",
+	secret := nodeSpec("secret", -2, "[secret [MEMBERS id [id ...]]]",
+		"Changes the cluster secret to the given value, or to the configured one if none is given. "+
+			"With MEMBERS, fails if the cluster has any other member.",
 		a.withMembers(a.raftSecret))
 	secret.Flags |= command.FlagSkipMonitor | command.FlagSkipSlowlog
 	digest := nodeSpec("digest", 2, "", "Checks that all nodes held the same data at the last checkpoint by comparing their digests.", a.raftDigest)
@@ -110,11 +112,19 @@ func (a api) raftSkip(c Conn, args [][]byte) resp.Value {
 }
 
 func (a api) raftSecret(c Conn, args [][]byte) resp.Value {
+	var trusted []string
+	if len(args) > 4 && strings.EqualFold(string(args[3]), "members") {
+		for _, id := range args[4:] {
+			trusted = append(trusted, string(id))
+		}
+		args = args[:3]
+	}
+
 	secret, err := optionalArg("raft|secret", args)
 	if err != nil {
 		return resp.Err(err)
 	}
-	pending, err := a.cfg.Members.ChangeSecret(c.Context(), secret)
+	pending, err := a.cfg.Members.ChangeSecret(c.Context(), secret, trusted...)
 	if err == nil && len(pending) > 0 {
 		return resp.Simple("OK, but the old secret stays valid until these nodes have the new one: " + strings.Join(pending, ", "))
 	}

@@ -46,10 +46,11 @@ func (f *fakeMembers) Transfer(_ context.Context, id string) error {
 	return f.err
 }
 
-func (f *fakeMembers) ChangeSecret(_ context.Context, secret string) ([]string, error) {
+func (f *fakeMembers) ChangeSecret(_ context.Context, secret string, trusted ...string) ([]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.secrets = append(f.secrets, secret)
+	f.secrets = append(f.secrets, trusted...)
 	return f.pending, f.err
 }
 
@@ -92,10 +93,12 @@ func TestRaftSecret(t *testing.T) {
 	p := newConn(t, adminapi.Config{Members: f})
 	p.want("RAFT SECRET", "OK")
 	p.want("RAFT SECRET new", "OK")
+	p.want("RAFT SECRET listed members n1 n2", "OK")
+	p.want("RAFT SECRET listed MEMBERS", "!"+resp.Arity("raft|secret").Error())
 	f.pending = []string{"n2", "n3"}
 	p.want("RAFT SECRET newer", "OK, but the old secret stays valid until these nodes have the new one: n2, n3")
 	p.want("RAFT SECRET a b", "!"+resp.Arity("raft|secret").Error())
-	if !slices.Equal(f.secrets, []string{"", "new", "newer"}) {
+	if !slices.Equal(f.secrets, []string{"", "new", "listed", "n1", "n2", "newer"}) {
 		t.Errorf("secrets: %q", f.secrets)
 	}
 	f.setErr(errors.New("only the master can change it"))

@@ -16,8 +16,8 @@ import (
 var errNoSecret = errors.New("no new secret given, and this node has no cluster-secret, masterauth or requirepass to use instead; pass the secret as an argument")
 
 // ChangeSecret rotates the cluster secret and returns the nodes that the rotation is still waiting
-// for.
-func (m *Manager) ChangeSecret(ctx context.Context, secret string) (pending []string, err error) {
+// for. Unless trusted is empty, it must list all members.
+func (m *Manager) ChangeSecret(ctx context.Context, secret string, trusted ...string) (pending []string, err error) {
 	c := m.cfg.Settings.Config()
 	if secret = cmp.Or(secret, c.ClusterSecret); secret == "" {
 		if c.NodePassword() == "" {
@@ -25,7 +25,7 @@ func (m *Manager) ChangeSecret(ctx context.Context, secret string) (pending []st
 		}
 		secret = datadir.DeriveSecret(c.NodePassword())
 	}
-	pending, err = m.cfg.Raft.Rotation().Rotate(ctx, secret)
+	pending, err = m.cfg.Raft.Rotation().Rotate(ctx, secret, trusted...)
 	switch {
 	case errors.Is(err, rotation.ErrSecretUnknown):
 		m.cfg.Log.Warn("outcome of cluster secret change is unknown", "err", err)
