@@ -57,6 +57,9 @@ func (c *rawConn) Read(b []byte) (int, error) { return c.socket.Read(b) }
 // Write implements net.Conn.
 func (c *rawConn) Write(b []byte) (int, error) { return c.socket.Write(b) }
 
+// NetConn returns the underlying connection.
+func (c *rawConn) NetConn() net.Conn { return c.Conn }
+
 func tune(conn net.Conn) net.Conn {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {

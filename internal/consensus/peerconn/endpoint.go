@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/loglimit"
+	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -55,6 +56,9 @@ type Config struct {
 type Endpoint struct {
 	cfg      Config
 	listener listener
+	// handshakes is separate from the queue of the client ports, so that peers never wait behind
+	// reconnecting clients.
+	handshakes *certs.HandshakeQueue
 
 	mu       sync.RWMutex
 	handlers map[string]func(*Conn) // keyed by connection kind
@@ -62,7 +66,7 @@ type Endpoint struct {
 
 // New returns an Endpoint that is not listening yet.
 func New(cfg Config) *Endpoint {
-	e := &Endpoint{cfg: cfg, handlers: map[string]func(*Conn){}}
+	e := &Endpoint{cfg: cfg, handshakes: certs.NewHandshakeQueue(1), handlers: map[string]func(*Conn){}}
 	e.listener.mu.conns = map[net.Conn][]byte{}
 	return e
 }

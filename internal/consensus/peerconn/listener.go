@@ -162,3 +162,6 @@ func (c *trackedConn) Close() error {
 	c.parent.drop(c.Conn)
 	return c.Conn.Close()
 }
+
+// NetConn returns the underlying connection.
+func (c *trackedConn) NetConn() net.Conn { return c.Conn }

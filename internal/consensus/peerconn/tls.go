@@ -6,6 +6,8 @@ import (
 	"io"
 	"log/slog"
 	"net"
+
+	"github.com/holdfast/holdfast/internal/security/certs"
 )
 
 // TLS provides the TLS configurations for peer connections. It is consulted for each connection so
@@ -22,7 +24,20 @@ func (e *Endpoint) secureInbound(conn net.Conn) net.Conn {
 	if e.cfg.TLS == nil {
 		return conn
 	}
-	return &secureConn{tls.Server(conn, e.cfg.TLS.PeerServer()), conn}
+	queued := e.handshakes.Wrap(conn)
+	return &inboundConn{secureConn{tls.Server(queued, e.cfg.TLS.PeerServer()), queued}, queued}
+}
+
+// inboundConn is a secureConn whose TLS handshake waits in the endpoint's queue.
+type inboundConn struct {
+	secureConn
+	queued *certs.QueuedConn
+}
+
+// Read implements net.Conn. The TLS handshake is over when the first call returns.
+func (c *inboundConn) Read(b []byte) (int, error) {
+	defer c.queued.EndHandshake()
+	return c.secureConn.Read(b)
 }
 
 func (e *Endpoint) secureOutbound(conn net.Conn, addr string) net.Conn {

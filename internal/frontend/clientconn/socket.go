@@ -212,10 +212,7 @@ func peek(fd uintptr) (int, error) {
 
 // HungUp reports whether the client has closed its side of the connection. On Linux this works even
 // if unread data remains. It is safe for concurrent use.
-func (s *Socket) HungUp() (hungUp bool) {
-	closed := s.control(func(fd uintptr) { hungUp = peerClosed(fd) })
-	return hungUp || closed
-}
+func (s *Socket) HungUp() bool { return s.kernel != nil && s.kernel.HungUp() }
 
 // Cork delays further output until CloseWrite or Close, so that the client receives the last reply
 // and the EOF together.
@@ -228,9 +225,11 @@ func (s *Socket) Descriptor() (n int) {
 	return n
 }
 
-// control calls fn with the file descriptor, if any, and reports whether the connection is closed.
-func (s *Socket) control(fn func(fd uintptr)) (closed bool) {
-	return s.kernel != nil && s.kernel.Control(fn) != nil
+// control calls fn with the file descriptor, unless the connection has none or is closed.
+func (s *Socket) control(fn func(fd uintptr)) {
+	if s.kernel != nil {
+		_ = s.kernel.Control(fn) // fails only if closed
+	}
 }
 
 // CloseWrite shuts down the write side of the connection and reports whether it succeeded.

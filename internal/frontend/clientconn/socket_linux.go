@@ -4,12 +4,6 @@ package clientconn
 
 import "golang.org/x/sys/unix"
 
-// peerClosed reports whether the peer has shut down its side, even if unread data remains.
-func peerClosed(fd uintptr) bool {
-	n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
-	return err == nil && n > 0
-}
-
 func cork(fd uintptr) {
 	_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_CORK, 1) // only an optimization
 }

@@ -6,11 +6,13 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
@@ -22,11 +24,13 @@ const (
 	// maxHandshakeBytes limits what a client may send during its handshake. A ClientHello and four
 	// RSA-4096 certificates take about 9 KiB; crypto/tls alone would buffer over 256 KiB.
 	maxHandshakeBytes = 24 << 10
-	// handshakeTimeout limits the duration of a handshake. When the pool is full, a handshake can
-	// be evicted after handshakeGrace, or after silentGrace if the client has sent nothing.
+	// handshakeTimeout limits how long a handshake may wait for its client in total. When the pool
+	// is full, the handshake can be evicted after handshakeGrace. The server's own delay counts
+	// toward neither.
 	handshakeTimeout = 5 * time.Second
 	handshakeGrace   = time.Second
-	silentGrace      = 100 * time.Millisecond
+	// backlogPause is how often a full pool checks whether the server has caught up.
+	backlogPause = 10 * time.Millisecond
 	// reportPeriod is the minimum interval between log messages about failed handshakes.
 	reportPeriod = time.Minute
 )
@@ -50,9 +54,11 @@ type TLS struct {
 }
 
 // Handshakes limits the number of TLS handshakes in progress. All listeners share one pool because
-// only a few file descriptors are reserved for connections that are not yet established.
+// only a few file descriptors are reserved for connections that are not yet established. While the
+// pool is full, new connections wait in the kernel's accept queue.
 type Handshakes struct {
 	limit int
+	queue *certs.HandshakeQueue
 
 	mu struct {
 		sync.Mutex
@@ -64,7 +70,8 @@ type Handshakes struct {
 // NewHandshakes returns a pool that allows the given number of concurrent handshakes, which must be
 // between 1 and MaxHandshakes. Stalled handshakes delay other clients only when they fill the pool.
 func NewHandshakes(limit int) *Handshakes {
-	return &Handshakes{limit: limit, freed: make(chan struct{}, 1)}
+	cpus := max(1, runtime.GOMAXPROCS(0)-1) // one CPU stays free for connected clients
+	return &Handshakes{limit: limit, queue: certs.NewHandshakeQueue(cpus), freed: make(chan struct{}, 1)}
 }
 
 type accepted struct {
@@ -72,10 +79,36 @@ type accepted struct {
 	err  error
 }
 
+// handshake is the connection underneath a tls.Conn. It enforces handshakeTimeout.
 type handshake struct {
-	net.Conn               // a *Wire if the connection has a file descriptor
-	started  time.Duration // start of the handshake, from clock.Mono
-	listener *TLS
+	*certs.QueuedConn // wraps a *Wire if the connection has a file descriptor
+	listener          *TLS
+	ended             bool // set before the connection is shared
+}
+
+// Read implements net.Conn.
+func (h *handshake) Read(p []byte) (int, error) {
+	h.setDeadline()
+	return h.QueuedConn.Read(p)
+}
+
+// Write implements net.Conn.
+func (h *handshake) Write(p []byte) (int, error) {
+	h.setDeadline()
+	return h.QueuedConn.Write(p)
+}
+
+// setDeadline gives the client the rest of handshakeTimeout for the next read or write.
+func (h *handshake) setDeadline() {
+	if !h.ended {
+		_ = h.SetDeadline(clock.Deadline(handshakeTimeout - h.Stalled())) // fails only if closed
+	}
+}
+
+func (h *handshake) end() {
+	h.ended = true
+	h.EndHandshake()
+	_ = h.SetDeadline(time.Time{}) // fails only if closed
 }
 
 func (h *handshake) silent() bool {
@@ -143,10 +176,11 @@ func (l *TLS) deliver(a accepted) bool {
 
 // enter waits for a slot in the handshake pool. It returns nil if the listener is closed first.
 func (l *TLS) enter(conn net.Conn) *handshake {
-	h := &handshake{Conn: conn, started: clock.Mono(), listener: l}
 	if w, err := newWire(conn); err == nil {
-		h.Conn = w
+		conn = w
 	}
+	h := &handshake{QueuedConn: l.pool.queue.Wrap(conn), listener: l}
+
 	for {
 		wait := l.pool.tryAdd(h)
 		if wait == 0 {
@@ -168,31 +202,31 @@ func (l *TLS) enter(conn net.Conn) *handshake {
 // tryAdd adds a handshake to the pool, evicting a stalled one if necessary. It returns 0 on
 // success, and otherwise how long to wait before retrying.
 func (p *Handshakes) tryAdd(next *handshake) (wait time.Duration) {
-	now := clock.Mono()
+	busy := p.queue.Backlog() > 0
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.mu.pending) >= p.limit {
-		wait = handshakeGrace
-		for i, h := range p.mu.pending {
-			grace := handshakeGrace
-			if h.silent() {
-				grace = silentGrace
-			}
-			left := h.started + grace - now
-			if left <= 0 {
-				_ = h.Close() // unblocks the handshake goroutine
-				p.mu.pending = slices.Delete(p.mu.pending, i, i+1)
-				wait = 0
-				break
-			}
-			wait = min(wait, left)
-		}
-		if wait > 0 {
-			return wait
-		}
+	if len(p.mu.pending) < p.limit {
+		p.mu.pending = append(p.mu.pending, next)
+		return 0
 	}
-	p.mu.pending = append(p.mu.pending, next)
-	return 0
+
+	// If the server is the bottleneck, an eviction would discard work only to lengthen the queue.
+	if busy {
+		return backlogPause
+	}
+
+	wait = handshakeGrace
+	for i, h := range p.mu.pending {
+		left := handshakeGrace - h.Stalled()
+		if left <= 0 {
+			_ = h.Close() // unblocks the handshake goroutine
+			p.mu.pending = append(slices.Delete(p.mu.pending, i, i+1), next)
+			return 0
+		}
+		wait = min(wait, left)
+	}
+	return wait
 }
 
 func (p *Handshakes) leave(h *handshake) {
@@ -210,12 +244,10 @@ func (l *TLS) handshake(h *handshake) {
 		return
 	default:
 	}
-	limit := time.AfterFunc(handshakeTimeout, func() { _ = h.Close() })
-	conn := tls.Server(h.Conn, l.config())
-	err := conn.Handshake() //nolint:noctx // handshakeTimeout closes the connection
-	if !limit.Stop() && err == nil {
-		err = errors.New("TLS handshake timed out")
-	}
+
+	conn := tls.Server(h, l.config())
+	err := conn.Handshake() //nolint:noctx // h sets deadlines
+	h.end()
 	if err != nil {
 		_ = h.Close()
 		l.report(h, err)

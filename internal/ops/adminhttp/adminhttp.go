@@ -16,6 +16,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/holdfast/holdfast/internal/security/certs"
 )
 
 // Check is a health check. It returns nil on success, or an error that is sent as the response
@@ -130,12 +132,15 @@ type Server struct {
 	http  *http.Server
 	tls   *TLS
 	conns connLimiter
+	// handshakes is separate from the queue of the client ports, so that health checks never wait
+	// behind reconnecting clients.
+	handshakes *certs.HandshakeQueue
 }
 
 // New returns a Server. Call Run to serve connections.
 func New(cfg Config) *Server {
 	pages := Handler(cfg)
-	s := &Server{pages: pages, tls: cfg.TLS}
+	s := &Server{pages: pages, tls: cfg.TLS, handshakes: certs.NewHandshakeQueue(1)}
 	if s.tls != nil {
 		pages = requireCertificate(pages, s.tls.Private)
 	}
@@ -147,12 +152,15 @@ func New(cfg Config) *Server {
 		MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog:       slog.NewLogLogger(cfg.Log.Handler(), slog.LevelDebug),
 		ConnState: func(c net.Conn, state http.ConnState) {
+			if state != http.StateActive {
+				return
+			}
 			if secure, ok := c.(*tls.Conn); ok {
-				c = secure.NetConn()
+				queued := secure.NetConn().(*certs.QueuedConn)
+				queued.EndHandshake()
+				c = queued.NetConn()
 			}
-			if state == http.StateActive {
-				s.conns.touch(c.(*trackedConn))
-			}
+			s.conns.touch(c.(*trackedConn))
 		},
 	}
 	return s
@@ -166,10 +174,24 @@ func (s *Server) listener(l net.Listener) net.Listener {
 	if s.tls == nil {
 		return l
 	}
-	return tls.NewListener(l, &tls.Config{
+	return tls.NewListener(queuedListener{l, s.handshakes}, &tls.Config{
 		MinVersion:         tls.VersionTLS12,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.tls.Config(), nil },
 	})
+}
+
+// queuedListener returns connections whose TLS handshakes wait in a queue.
+type queuedListener struct {
+	net.Listener
+	queue *certs.HandshakeQueue
+}
+
+func (l queuedListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return l.queue.Wrap(conn), nil
 }
 
 // Run serves l until ctx is done, then closes l, waits up to two seconds for in-flight requests,

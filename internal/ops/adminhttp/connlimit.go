@@ -85,6 +85,8 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
+func (c *trackedConn) NetConn() net.Conn { return c.Conn }
+
 func isLocal(conn net.Conn) bool {
 	remote, ok := conn.RemoteAddr().(*net.TCPAddr)
 	local, also := conn.LocalAddr().(*net.TCPAddr)

@@ -1,5 +1,6 @@
 // Package certs provides the TLS configurations for a node's ports. It loads certificates and keys,
-// reloads them when their files change, and reports when they expire. It opens no connections.
+// reloads them when their files change, and reports when they expire. It also limits the CPU time
+// that handshakes use. It opens no connections.
 package certs
 
 import (

@@ -1,7 +1,6 @@
 package certs
 
 import (
-	"crypto"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -137,9 +136,6 @@ func loadPair(prefix, certFile, keyFile, password string, sum io.Writer) (pair, 
 	keyPair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		return pair{}, fmt.Errorf("%scert-file %s with %skey-file %s: %w", prefix, certFile, prefix, keyFile, err)
-	}
-	if key, ok := keyPair.PrivateKey.(crypto.Signer); ok {
-		keyPair.PrivateKey = throttle(key)
 	}
 	return pair{keyPair, certFile}, nil
 }

@@ -42,6 +42,13 @@ func NewSocket(conn syscall.Conn) (*Socket, error) {
 // Control calls fn with the connection's descriptor; see syscall.RawConn.
 func (s *Socket) Control(fn func(fd uintptr)) error { return s.raw.Control(fn) }
 
+// HungUp reports whether the connection is closed or the peer has shut down its side. On Linux this
+// works even if unread data remains.
+func (s *Socket) HungUp() (hungUp bool) {
+	err := s.Control(func(fd uintptr) { hungUp = peerClosed(fd) })
+	return hungUp || err != nil
+}
+
 // Read blocks until data is available and reads up to len(b) bytes.
 func (s *Socket) Read(b []byte) (int, error) {
 	if len(b) == 0 {
