@@ -209,6 +209,7 @@ func (f *FSM) Apply(l *raft.Log) any {
 		f.proposals.claimed(p)
 	}
 	f.timestamp = max(f.timestamp, head.timestamp)
+	f.time.applied(f.timestamp) // first, so that View is never behind ViewCommitted
 	f.applying.Store(l.Index)
 	u := Update{Index: l.Index, Term: l.Term}
 	f.applier.begin(&head)
@@ -216,7 +217,6 @@ func (f *FSM) Apply(l *raft.Log) any {
 	f.applier.end()
 	f.decoder.release()
 	f.checkpoint(f.applied.index.Load(), l.Index)
-	f.time.applied(f.timestamp)
 	f.publish(p, &u)
 	return nil
 }
@@ -461,12 +461,23 @@ func (f *FSM) Now() int64 { return f.time.now() }
 // their memory and how long a write waits for them. The cost of a read is not known in advance, so
 // fn first runs with a small budget and is rerun as an expensive read if it exceeds that.
 func (f *FSM) View(db int, fn func(r *store.Reader)) []store.ExpiredKey {
-	if expired, ok := f.cfg.Store.TryView(f.time.now(), db, fn); ok {
+	return f.view(f.time.now, db, fn)
+}
+
+// ViewCommitted is like View, but reads at the timestamp of the last applied entry. No future
+// master can use an earlier time, so the keys that appear expired stay expired. The timestamp is
+// recent only if the caller has just committed an entry, for example with Proposer.Expire.
+func (f *FSM) ViewCommitted(db int, fn func(r *store.Reader)) {
+	f.view(func() int64 { return store.CommittedTime }, db, fn)
+}
+
+func (f *FSM) view(now func() int64, db int, fn func(r *store.Reader)) []store.ExpiredKey {
+	if expired, ok := f.cfg.Store.TryView(now(), db, fn); ok {
 		return expired
 	}
 	f.reads.expensive.Lock()
 	defer f.reads.expensive.Unlock()
-	return f.cfg.Store.View(f.time.now(), db, func(r *store.Reader) {
+	return f.cfg.Store.View(now(), db, func(r *store.Reader) {
 		f.cfg.Busy.Begin()
 		defer f.cfg.Busy.End()
 		fn(r)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -148,15 +149,22 @@ func (t *part) measure() (sum, largest int) {
 	return sum, largest
 }
 
-// dropDisconnected removes the blocking commands in f whose clients have disconnected, because an
-// element popped for them would be lost. They end in doubt, so that their connections execute
-// nothing else. f must not have been sent.
+// dropDisconnected removes two kinds of request from f if their clients have disconnected:
+//   - Blocking commands, because an element popped for them would be lost.
+//   - Requests that were queued for longer than the proposal timeout. Otherwise, clients that time
+//     out and retry would keep the queue growing. More recent requests are executed, because a
+//     client may send a write and disconnect without waiting for the reply.
+//
+// They end in doubt, so that their connections execute nothing else. f must not have been sent.
 func (p *Proposer) dropDisconnected(f *proposal) {
+	now := clock.Mono()
 	f.parts = slices.DeleteFunc(f.parts, func(t part) bool {
-		waits := t.batch.Requests[t.from].MayWait()
-		if !waits || t.batch.Abandoned == nil || !t.batch.Abandoned() {
+		needsClient := t.batch.Requests[t.from].MayWait() || now-t.queuedAt > p.cfg.Timeout
+		if !needsClient || t.batch.Abandoned == nil || !t.batch.Abandoned() {
 			return false
 		}
+
+		t.to = t.total
 		t.end(command.InDoubt, resp.Err(resp.ErrInDoubt))
 		return true
 	})

@@ -232,6 +232,9 @@ type Data interface {
 	// View runs fn at the current read time with database db selected and returns the expired keys
 	// that fn encountered. It may call fn twice and may wait for other clients' expensive reads.
 	View(db int, fn func(r *store.Reader)) []store.ExpiredKey
+	// ViewCommitted is like View, but reads at the timestamp of the last applied entry, so the keys
+	// that appear expired stay expired under any future master.
+	ViewCommitted(db int, fn func(r *store.Reader))
 	// ViewFrozen runs fn with a frozen view of the current state. It may wait for other such calls.
 	ViewFrozen(fn func(view *store.Frozen))
 	// Time returns the cluster time in milliseconds, or the wall clock time if the cluster time is

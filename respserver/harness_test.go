@@ -165,6 +165,11 @@ func (n *fakeNode) View(db int, fn func(*store.Reader)) []store.ExpiredKey {
 	return n.store.View(n.clock.WallMilli(), db, fn)
 }
 
+func (n *fakeNode) ViewCommitted(db int, fn func(*store.Reader)) {
+	n.views.Add(1)
+	n.store.View(store.CommittedTime, db, fn)
+}
+
 func (n *fakeNode) ViewFrozen(fn func(*store.Frozen)) {
 	view := n.Freeze()
 	defer view.Release()

@@ -32,21 +32,22 @@ func (l *localState) awaitReadBarrier() bool {
 	return !l.isLinearizable() || l.wait(l.srv.cfg.ReadBarrier.Confirm)
 }
 
-const maxExpireRounds = 16
-
 // view runs the reads in fn and reports whether their results may be returned. If fn encounters
-// expired keys, view commits their deletion, so that a later master cannot return them, and runs fn
-// again.
+// expired keys, a later master with a slower clock could still return them. In that case, view
+// commits a tick and runs fn again at the committed time, at which expiry is final even for keys
+// that the tick did not remove.
 func (l *localState) view(db int, fn func(r *store.Reader)) bool {
-	expired := l.srv.cfg.Data.View(db, fn)
-	for round := 0; len(expired) > 0 && l.isLinearizable(); round++ {
-		expire := func(ctx context.Context) error { return l.srv.cfg.Data.Expire(ctx, expired) }
-		if round == maxExpireRounds || !l.wait(expire) {
-			return false
-		}
-		expired = l.srv.cfg.Data.View(db, fn)
+	data := l.srv.cfg.Data
+	expired := data.View(db, fn)
+	if len(expired) == 0 || !l.isLinearizable() {
+		return true
 	}
-	return true
+
+	committed := l.wait(func(ctx context.Context) error { return data.Expire(ctx, expired) })
+	if committed {
+		data.ViewCommitted(db, fn)
+	}
+	return committed
 }
 
 // wait calls fn, which waits for the log or another node, and reports whether fn succeeded. If fn

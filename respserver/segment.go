@@ -112,6 +112,7 @@ const (
 var (
 	errInDoubtReply    = resp.Err(resp.ErrInDoubt)
 	errMasterDownReply = resp.Err(resp.ErrMasterDown)
+	errAbandonedReply  = resp.Err(resp.ErrAbandoned)
 	errLoadingReply    = resp.Err(resp.ErrLoading)
 )
 
@@ -170,6 +171,10 @@ func (g *segment) run(r *store.Reader) {
 		g.fail(g.cursor.from, g.cursor.to, errLoadingReply)
 		return
 	}
+	if !r.IsTrial() && g.abandoned() {
+		g.fail(g.cursor.from, g.cursor.to, errAbandonedReply)
+		return
+	}
 	if g.cursor.to-g.cursor.from >= minPrefetchReads {
 		g.prefetch(r)
 	}
@@ -198,6 +203,12 @@ func (g *segment) run(r *store.Reader) {
 		s.runTime = g.timing.laps.End(r.Work() - before)
 		g.timing.measured += s.runTime
 	}
+}
+
+// abandoned reports whether the client disconnected while its read waited behind other expensive
+// reads. Executing such reads would let clients that time out and retry keep the queue growing.
+func (g *segment) abandoned() bool {
+	return now()-g.timing.started > halfCloseGrace && g.state.lc.sock.HungUp()
 }
 
 var _ command.Observer = (*segment)(nil)
@@ -238,9 +249,12 @@ func (g *segment) runFrozen() {
 	for i := g.cursor.from; i < g.cursor.to; i++ {
 		if s := &g.steps[i]; s.kind == stepFrozen {
 			g.srv.cfg.Data.ViewFrozen(func(f *store.Frozen) {
-				if f.Unloaded() {
+				switch {
+				case f.Unloaded():
 					g.fail(i, i+1, errLoadingReply)
-				} else {
+				case g.abandoned():
+					g.fail(i, i+1, errAbandonedReply)
+				default:
 					s.reply = s.call.ReadFrozen(f, g)
 				}
 			})

@@ -18,8 +18,8 @@ const (
 	cursorEnd  = uint64(1) << cursorBits
 )
 
-// minScan is the number of entries after which Scan stops at an expired one. A read is repeated
-// until it finds no expired keys, so a long one might never succeed while keys keep expiring.
+// minScan is the number of entries after which Scan stops at an expired one, which bounds the
+// number of keys that one call removes inside Update.
 const minScan = 10_000
 
 // position returns the cursor that points to the entry.
@@ -108,8 +108,9 @@ const (
 )
 
 // Random returns a live entry selected by rnd, or nil if there is none. The distribution is roughly
-// uniform, and every node selects the same entry for the same state and rnd. To keep the expected
-// cost O(1), Random may give up and return nil if hundreds of expired keys are awaiting removal.
+// uniform, and every node selects the same entry for the same state and rnd. If nearly all keys
+// have expired but are awaiting removal, Random may give up and return nil: inside Update after
+// about a thousand keys, and inside View after half of the remaining work.
 func (r *Reader) Random(rnd uint64) *Entry {
 	for range randomTries {
 		keys := r.keys()
@@ -123,8 +124,19 @@ func (r *Reader) Random(rnd uint64) *Entry {
 	}
 	var found *Entry
 	keep := func(e *Entry) { found = e }
-	if r.Scan(rnd>>(64-cursorBits), randomScan, keep); found == nil {
-		r.Scan(0, randomScan, keep)
+	r.Scan(rnd>>(64-cursorBits), randomScan, keep)
+	if found != nil {
+		return found
+	}
+
+	// A trial runs out of work instead of giving up, so that it is repeated with the full limit.
+	reserve := r.Left() / 2
+	if r.IsTrial() {
+		reserve = 0
+	}
+	cursor := r.Scan(0, randomScan, keep)
+	for r.tx == nil && found == nil && cursor != 0 && r.Left() >= reserve {
+		cursor = r.Scan(cursor, randomScan, keep)
 	}
 	return found
 }

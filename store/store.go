@@ -121,6 +121,11 @@ func newDatabases(n int) (dbs []database, total *usage) {
 // goroutine with no lock held. OnMiss must be called before the store is shared.
 func (s *Store) OnMiss(fn func(events []Event)) { s.views.onMiss = fn }
 
+// CommittedTime, as the time of a View, stands for the timestamp of the last Update. No later
+// Update uses an earlier time, so a key that such a View hides stays expired, even if it has not
+// been removed yet.
+const CommittedTime = math.MinInt64
+
 // View calls fn under the shared lock, passing a Reader for the given time (ms) and database. fn
 // must not block. View returns the expired keys that the reads encountered. These keys appeared
 // absent, but their removal is not committed yet. The result has at most 1024 keys and may contain
@@ -139,6 +144,9 @@ func (s *Store) TryView(now int64, db int, fn func(r *Reader)) (expired []Expire
 func (s *Store) view(now int64, db int, trial bool, fn func(r *Reader)) (expired []ExpiredKey, ok bool) {
 	r := s.views.readers.Get().(*Reader)
 	s.mu.RLock()
+	if now == CommittedTime {
+		now = s.sys.Timestamp
+	}
 	r.Meter, r.now, r.db, r.noTouch = newMeter(s.sys.Settings.WorkLimit()), now, db, false
 	r.Memory = s.MemoryBudget().forRequest(r, s.Used())
 	if trial {

@@ -186,6 +186,8 @@ func (s dataSource) View(db int, fn func(*store.Reader)) []store.ExpiredKey {
 	return s.fsm.View(db, fn)
 }
 
+func (s dataSource) ViewCommitted(db int, fn func(*store.Reader)) { s.fsm.ViewCommitted(db, fn) }
+
 func (s dataSource) ViewFrozen(fn func(*store.Frozen)) { s.fsm.ViewFrozen(fn) }
 func (s dataSource) Time() int64                       { return s.fsm.Time() }
 func (s dataSource) Freeze() *store.Frozen             { return s.fsm.Freeze() }

@@ -45,7 +45,8 @@ const (
 	// writeTimeout is how long the peer may take to read writeChunk bytes.
 	writeTimeout = 5 * time.Second
 	writeChunk   = 4 << 20
-	// responseTimeout limits the wait for a response. It is longer than the proposal timeout.
+	// responseTimeout limits the wait for a response once the request is sent. It is longer than the
+	// proposal timeout. A request that has been queued for this long is refused instead of sent.
 	responseTimeout = 8 * time.Second
 )
 
@@ -76,8 +77,10 @@ type request struct {
 	kind      byte
 	encode    func(dst []byte) []byte
 	id        uint64
-	size      int    // encoded size; set before sending
-	responses uint64 // value of Conn.mu.responses when the request was sent; guarded by Conn.mu
+	size      int           // encoded size; set before sending
+	responses uint64        // value of Conn.mu.responses when the request was sent; guarded by Conn.mu
+	queuedAt  time.Duration // on the timeouts clock
+	sentAt    time.Duration // likewise; guarded by Conn.mu
 	done      chan struct{}
 	response  frame
 	err       error
@@ -154,7 +157,7 @@ func (x *request) end(res frame, err error) {
 
 // enqueue queues a request. encode is called at most once, before the request completes.
 func (c *Conn) enqueue(kind byte, encode func(dst []byte) []byte) *request {
-	x := &request{kind: kind, encode: encode, done: make(chan struct{})}
+	x := &request{kind: kind, encode: encode, queuedAt: c.timeouts.Now(), done: make(chan struct{})}
 	c.mu.Lock()
 	if c.Broken() {
 		c.mu.Unlock()
@@ -186,12 +189,14 @@ func (c *Conn) next() *request {
 // markSent records that a request is about to be sent, so its outcome is unknown until the response
 // arrives. It returns false if the connection is closed.
 func (c *Conn) markSent(x *request) bool {
+	now := c.timeouts.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.Broken() {
 		return false
 	}
-	c.mu.sent[x.id], x.responses = x, c.mu.responses
+	c.mu.sent[x.id] = x
+	x.sentAt, x.responses = now, c.mu.responses
 	c.mu.bytes += x.size
 	return true
 }
@@ -237,6 +242,9 @@ func (c *Conn) post(w *bufio.Writer, x *request, buf []byte) bool {
 	switch {
 	case x.size > maxRequest:
 		x.end(frame{}, resp.ErrRequestTooBig)
+		return true
+	case c.timeouts.Now()-x.queuedAt > responseTimeout:
+		x.end(frame{}, ErrRefused) // the caller retries if its client is still waiting
 		return true
 	case !c.awaitCapacity(w, x.size), !c.markSent(x):
 		x.end(frame{}, ErrRefused)
@@ -442,9 +450,7 @@ func (c *Conn) Send(b *command.Batch, from int) *Part {
 // ErrRefused or a resp.Error if the requests were not executed and never will be. It returns
 // ErrUnknown after any other failure, including a timeout.
 func (p *Part) Wait(c *Conn) (index uint64, list []Result, err error) {
-	ctx, cancel := c.timeouts.WithTimeout(context.Background(), responseTimeout)
-	defer cancel()
-	body, err := p.call.wait(ctx, respResults)
+	body, err := c.awaitResults(p.call)
 	if err == nil {
 		index, list, err = parseResults(body, p.To-p.From)
 	}
@@ -463,4 +469,31 @@ func (p *Part) Wait(c *Conn) (index uint64, list []Result, err error) {
 		return 0, nil, ErrRefused // the request was never sent
 	}
 	return 0, nil, ErrUnknown
+}
+
+// awaitResults waits for the response to x until responseTimeout after x was sent. The time in this
+// node's own queue does not count, or a backlog would break a healthy connection. If the peer is
+// unresponsive, the requests ahead of x time out and close the connection.
+func (c *Conn) awaitResults(x *request) ([]byte, error) {
+	for left := responseTimeout; left > 0; left = c.timeLeft(x) {
+		ctx, cancel := c.timeouts.WithTimeout(context.Background(), left)
+		done := wake.Wait(ctx, x.done)
+		cancel()
+		if done {
+			return x.wait(context.Background(), respResults)
+		}
+	}
+	return nil, ErrUnknown
+}
+
+// timeLeft returns how much of responseTimeout remains for x.
+func (c *Conn) timeLeft(x *request) time.Duration {
+	now := c.timeouts.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.mu.sent[x.id] != x {
+		return responseTimeout
+	}
+	return x.sentAt + responseTimeout - now
 }

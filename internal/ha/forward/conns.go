@@ -7,9 +7,11 @@ import (
 
 // conns holds one connection per peer.
 type conns struct {
-	mu     sync.Mutex
-	open   map[string]*Conn
-	closed bool
+	mu      sync.Mutex
+	open    map[string]*Conn
+	dialing map[string]chan struct{} // attempts in progress; see dialOnce
+	dials   sync.WaitGroup
+	closed  bool
 }
 
 func (l *conns) get(id string) *Conn {
@@ -21,25 +23,43 @@ func (l *conns) get(id string) *Conn {
 	return nil
 }
 
-// add stores c as the connection to a peer and returns it. If the peer already has a live
-// connection, add closes c and returns the existing one. It returns nil if l is closed.
-func (l *conns) add(id string, c *Conn) *Conn {
+// dialOnce runs dial on a new goroutine, unless the peer is already being dialed. It returns a
+// channel that is closed when the attempt ends, or nil if the peer is connected or l is closed.
+func (l *conns) dialOnce(id string, dial func()) <-chan struct{} {
 	l.mu.Lock()
-	old := l.open[id]
-	drop := old
-	switch {
-	case l.closed:
-		drop, c = c, nil
-	case old != nil && !old.Broken():
-		drop, c = c, old
-	default:
-		l.open[id] = c
+	defer l.mu.Unlock()
+	if c := l.open[id]; l.closed || c != nil && !c.Broken() {
+		return nil
+	}
+	if done := l.dialing[id]; done != nil {
+		return done
+	}
+
+	done := make(chan struct{})
+	l.dialing[id] = done
+	l.dials.Go(func() {
+		dial()
+
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.dialing, id)
+		close(done)
+	})
+	return done
+}
+
+// add stores c as the connection to a peer, in place of a broken one. It closes c if l is closed.
+func (l *conns) add(id string, c *Conn) {
+	l.mu.Lock()
+	drop := c
+	if !l.closed {
+		drop, l.open[id] = l.open[id], c
 	}
 	l.mu.Unlock()
+
 	if drop != nil {
 		drop.Close()
 	}
-	return c
 }
 
 // retire directs future requests to new connections and waits for the old ones to close. It first
@@ -73,4 +93,5 @@ func (l *conns) close() {
 	for _, c := range open {
 		c.Close()
 	}
+	l.dials.Wait()
 }

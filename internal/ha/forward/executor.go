@@ -2,7 +2,6 @@ package forward
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"time"
@@ -69,12 +68,13 @@ func (e *Executor) execute(b *command.Batch) {
 		return
 	}
 	b.Start()
-	go e.read(b) // bounded by the confirmation timeout
+	go e.read(b) // bounded by the confirmation and proposal timeouts
 }
 
 // executeAccepted completes a started batch, executing only the requests that were not rejected.
 func (e *Executor) executeAccepted(b *command.Batch, rejected []error) {
 	rest := command.NewBatch()
+	rest.Abandoned = b.Abandoned
 	for i, err := range rejected {
 		if err == nil {
 			rest.Requests = append(rest.Requests, b.Requests[i])
@@ -97,57 +97,97 @@ func (e *Executor) executeAccepted(b *command.Batch, rejected []error) {
 
 // read serves a read-only batch after confirming leadership.
 func (e *Executor) read(b *command.Batch) {
-	ctx, cancel := e.cfg.Timeouts.WithTimeout(context.Background(), forwardedReadTimeout)
+	ctx, cancel := e.cfg.Timeouts.WithTimeout(context.Background(), confirmTimeout)
 	defer cancel()
-	confirmed := e.cfg.Confirm(ctx) == nil
-	held := int64(0)
-	for i, n := 0, len(b.Requests); i < n; i++ {
-		if !confirmed {
-			b.Complete(i, command.Rejected, resp.Err(resp.ErrReadOnly))
+
+	// Once a read is rejected, so are the rest, because they must not overtake it.
+	var rejection error
+	if e.cfg.Confirm(ctx) != nil {
+		rejection = resp.ErrReadOnly
+	}
+
+	reads, held := reader{Executor: e, abandoned: b.Abandoned}, int64(0)
+	for i := range len(b.Requests) {
+		var reply resp.Value
+		if rejection == nil {
+			reply, rejection = reads.execute(&b.Requests[i])
+		}
+		if rejection != nil {
+			b.Complete(i, command.Rejected, resp.Err(rejection))
 			continue
 		}
-		if held > command.MaxBatchReplyBytes {
-			b.Complete(i, command.Rejected, resp.Err(resp.ErrDeferred))
-			continue
-		}
-		reply, err := e.readOne(ctx, &b.Requests[i])
-		// Reject the rest too, so that they cannot overtake this read.
-		if errors.Is(err, resp.ErrScriptThrottled) {
-			for ; i < n; i++ {
-				b.Complete(i, command.Rejected, resp.Err(err))
-			}
-			return
-		}
-		if err != nil {
-			b.Complete(i, command.Rejected, resp.Err(resp.ErrMasterDown))
-			continue
-		}
+
 		held += reply.Memory()
+		if held > command.MaxBatchReplyBytes {
+			rejection = resp.ErrDeferred
+		}
 		b.Complete(i, command.Replied, reply)
 	}
 }
 
-func (e *Executor) readOne(ctx context.Context, q *command.Request) (reply resp.Value, err error) {
-	var freeze, skip, throttled bool
-	err = e.view(ctx, q.DB, func(r *store.Reader) {
-		if skip, throttled = q.ThrottleRead(reply); skip {
-			return
+// reader executes the reads of one forwarded request.
+type reader struct {
+	*Executor
+	abandoned func() bool // see command.Batch; may be nil
+	ticked    bool        // a tick has been committed since the request arrived
+}
+
+// execute returns the reply to q, or the error with which to reject q. After resp.ErrReadOnly, the
+// sender retries on the current master if its client is still waiting.
+func (e *reader) execute(q *command.Request) (reply resp.Value, rejection error) {
+	// An expensive read waits for other clients' reads, and the sender may give up meanwhile.
+	wanted := func() bool {
+		if e.abandoned != nil && e.abandoned() {
+			rejection = resp.ErrReadOnly
 		}
-		if q.Exec != nil {
-			reply = q.Exec.Read(r, e)
-			return
-		}
-		if freeze = q.WantsFrozen(r); !freeze {
-			reply = q.Read(r, e)
+		return rejection == nil
+	}
+
+	var freeze bool
+	err := e.view(context.Background(), q.DB, func(r *store.Reader) { // proposals time out on their own
+		skip, throttled := q.ThrottleRead(reply)
+		switch {
+		case throttled:
+			rejection = resp.ErrScriptThrottled
+		case skip, !r.IsTrial() && !wanted():
+		case q.Exec != nil:
+			reply = q.Exec.Read(r, e.Executor)
+		case q.WantsFrozen(r):
+			freeze = true
+		default:
+			reply = q.Read(r, e.Executor)
 		}
 	})
-	if throttled {
-		return resp.None, resp.ErrScriptThrottled
+	if err != nil {
+		return resp.None, resp.ErrReadOnly
 	}
-	if err == nil && freeze {
-		e.cfg.FSM.ViewFrozen(func(frozen *store.Frozen) { reply = q.ReadFrozen(frozen, e) })
+
+	if freeze {
+		e.cfg.FSM.ViewFrozen(func(frozen *store.Frozen) {
+			if wanted() {
+				reply = q.ReadFrozen(frozen, e.Executor)
+			}
+		})
 	}
-	return reply, err
+	return reply, rejection
+}
+
+// view runs fn. If fn finds expired keys, view commits a tick and runs fn again at the committed
+// time, at which expiry is final. Later calls use that time too, so a pipeline waits only once.
+func (e *reader) view(ctx context.Context, db int, fn func(*store.Reader)) error {
+	if !e.ticked {
+		expired := e.cfg.FSM.View(db, fn)
+		if len(expired) == 0 {
+			return nil
+		}
+		if err := e.cfg.Proposer.Expire(ctx, expired); err != nil {
+			return err
+		}
+		e.ticked = true
+	}
+
+	e.cfg.FSM.ViewCommitted(db, fn)
+	return nil
 }
 
 // Panicked logs the location of a panic in a forwarded read.
@@ -169,33 +209,15 @@ func (e *Executor) Denied(c *command.Call, why acl.Denial, object []byte) {
 // Applied implements command.Observer. Only reads execute here, so it is never called.
 func (*Executor) Applied(*command.Call, []store.Event) {}
 
-// maxExpireRounds limits how many times a read is retried after finding expired keys.
-const maxExpireRounds = 16
-
-// view runs fn. If fn finds expired keys, view removes them and runs fn again.
-func (e *Executor) view(ctx context.Context, db int, fn func(*store.Reader)) error {
-	for range maxExpireRounds {
-		expired := e.cfg.FSM.View(db, fn)
-		if len(expired) == 0 {
-			return nil
-		}
-		if err := e.cfg.Proposer.Expire(ctx, expired); err != nil {
-			return err
-		}
-	}
-	return errExpiryBacklog
-}
-
 // Versions returns the keys' versions, for WATCH.
 func (e *Executor) Versions(ctx context.Context, db int, keys [][]byte) (list []uint64, err error) {
 	if err := e.cfg.Confirm(ctx); err != nil {
 		return nil, err
 	}
-	err = e.view(ctx, db, func(r *store.Reader) { list = r.Versions(keys) })
+	reads := reader{Executor: e}
+	err = reads.view(ctx, db, func(r *store.Reader) { list = r.Versions(keys) })
 	return list, err
 }
-
-var errExpiryBacklog = errors.New("keys are expiring faster than they can be removed")
 
 // Index returns the read index. It reads the index first, and then confirms with a quorum that this
 // node is still the master.
@@ -240,6 +262,6 @@ func (e *Executor) Await(ctx context.Context) (uint64, error) {
 }
 
 const (
-	awaitPollInterval    = time.Millisecond // short, because a handover is waiting
-	forwardedReadTimeout = 2 * time.Second
+	awaitPollInterval = time.Millisecond // short, because a handover is waiting
+	confirmTimeout    = 2 * time.Second
 )

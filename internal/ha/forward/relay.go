@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -88,6 +89,7 @@ func NewRelay(cfg RelayConfig) *Relay {
 	r := &Relay{cfg: cfg}
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.conns.open = map[string]*Conn{}
+	r.conns.dialing = map[string]chan struct{}{}
 	return r
 }
 
@@ -334,17 +336,25 @@ func (r *Relay) Reach(ctx context.Context) (conn *Conn, self bool) {
 }
 
 // Connect returns a connection to a peer, or nil if dialing fails. The Relay owns the connection.
+// Concurrent calls share one attempt, because after a failover every client needs the new master at
+// once, and a handshake for each would overrun its Raft port.
 func (r *Relay) Connect(ctx context.Context, id string) *Conn {
-	if conn := r.conns.get(id); conn != nil {
+	if conn := r.conns.get(id); conn != nil || ctx.Err() != nil {
 		return conn
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.cfg.DialTimeout)
-	defer cancel()
-	raw, err := r.cfg.Dial(ctx, id)
-	if err != nil {
-		return nil
+
+	// The attempt outlives ctx, because the caller that starts it may be about to time out.
+	done := r.conns.dialOnce(id, func() { //nolint:contextcheck // see above
+		limited, cancel := context.WithTimeout(r.ctx, r.cfg.DialTimeout)
+		defer cancel()
+		if raw, err := r.cfg.Dial(limited, id); err == nil {
+			r.conns.add(id, NewConn(raw, r.cfg.Timeouts))
+		}
+	})
+	if done != nil {
+		wake.Wait(ctx, done)
 	}
-	return r.conns.add(id, NewConn(raw, r.cfg.Timeouts))
+	return r.conns.get(id)
 }
 
 // Renew replaces all peer connections and returns once the old ones are closed. Commands in flight

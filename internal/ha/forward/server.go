@@ -221,6 +221,11 @@ func (p *peerConn) units(d *decoder) (finish func() response, err error) {
 	if err != nil {
 		return nil, err
 	}
+
+	timeouts := p.srv.cfg.Timeouts
+	senderGivesUp := timeouts.Now() + responseTimeout
+	b.Abandoned = func() bool { return p.ctx.Err() != nil || timeouts.Now() > senderGivesUp }
+
 	p.srv.cfg.Master.Submit(b)
 	return func() response {
 		<-b.Done() // proposals time out on their own

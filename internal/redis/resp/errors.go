@@ -346,6 +346,9 @@ const (
 	// much memory. The client's node resubmits the commands once it has started sending those
 	// replies.
 	ErrDeferred = Error("ERR replies to earlier commands in the pipeline use too much memory")
+	// ErrAbandoned is returned for an expensive read whose client closed its side of the connection
+	// while the read was queued.
+	ErrAbandoned = Error("ERR read canceled because the server is busy and the client has closed its side of the connection")
 	// ErrMasterDown is returned for a read when this node cannot reach a quorum and the result
 	// might therefore be stale. A Redis replica that has lost its master uses the same code.
 	ErrMasterDown = Error("MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry.")
