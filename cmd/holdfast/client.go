@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -11,7 +10,6 @@ import (
 	"net"
 	"os"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,6 +17,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/security/certs"
 )
 
@@ -47,8 +46,9 @@ as does a password in REDISCLI_AUTH. HOLDFAST_REQUIREPASS is the fallback passwo
 
 const (
 	defaultPort   = "6379"
-	dialTimeout   = 5 * time.Second // includes the TLS handshake
-	maxReplyBytes = 80 << 20        // the largest replies contain log entries
+	dialTimeout   = 5 * time.Second  // includes the TLS handshake
+	replyTimeout  = 30 * time.Second // how long a node may stay silent while a reply is due
+	maxReplyBytes = 80 << 20         // the largest replies contain log entries
 )
 
 func (s *server) addFlags(set *pflag.FlagSet) {
@@ -100,23 +100,24 @@ func (s *server) dial(ctx context.Context, environ []string) (*connection, error
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		addr = net.JoinHostPort(strings.Trim(addr, "[]"), defaultPort)
 	}
-	plain := &net.Dialer{Timeout: dialTimeout}
-	var dialer interface {
-		DialContext(ctx context.Context, network, addr string) (net.Conn, error)
-	} = plain
+
+	target := respclient.Server{Addr: addr, Dial: new(net.Dialer).DialContext, ConnectTimeout: dialTimeout, Timeout: replyTimeout}
 	if s.tls {
 		host, _, _ := net.SplitHostPort(addr) // an invalid address fails below
 		secure, err := s.tlsConfig(host)
 		if err != nil {
 			return nil, err
 		}
-		dialer = &tls.Dialer{NetDialer: plain, Config: secure}
+		target.Dial = (&tls.Dialer{Config: secure}).DialContext
 	}
-	conn, err := dialer.DialContext(ctx, "tcp", addr)
+
+	client, err := target.Connect(ctx)
 	if err != nil {
 		return nil, s.node.explain(withRemedy(err, s.tls))
 	}
-	c := &connection{conn, bufio.NewReader(conn), s.tls, s.node}
+	client.SetMaxReply(maxReplyBytes)
+
+	c := &connection{client, s.tls, s.node}
 	if err := s.login(ctx, c, environ); err != nil {
 		_ = c.Close() // the login error takes precedence
 		return nil, err
@@ -161,57 +162,46 @@ func (s *server) login(ctx context.Context, c *connection, environ []string) err
 	return err
 }
 
-// connection is a client connection to a node. It is not safe for concurrent use.
+// connection is a client connection to a node whose errors include advice for the operator. It is
+// not safe for concurrent use.
 type connection struct {
-	net.Conn
-	in     *bufio.Reader
+	*respclient.Client
 	secure bool // whether the connection uses TLS
 	node   localNode
 }
 
-// Do sends a command and returns the reply. An error reply is returned as a resp.Error. Canceling
-// ctx closes the connection.
+// Do calls respclient.Client.Do.
 func (c *connection) Do(ctx context.Context, args ...string) (resp.Value, error) {
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
-	_, err := c.Write(resp.AppendRequest(nil, args...))
-	if err != nil {
-		return resp.None, cmp.Or(ctx.Err(), err)
-	}
-	reply, err := resp.ReadReply(c.in, maxReplyBytes)
-	switch {
-	case err != nil:
-		return resp.None, cmp.Or(ctx.Err(), c.withRemedy(err))
-	case reply.IsError():
-		return resp.None, c.withRemedy(resp.Error(reply.Bytes()))
-	}
-	return reply, nil
+	reply, err := c.Client.Do(ctx, args...)
+	return reply, c.withRemedy(err)
+}
+
+// DoSlow calls respclient.Client.DoSlow.
+func (c *connection) DoSlow(ctx context.Context, args ...string) (resp.Value, error) {
+	reply, err := c.Client.DoSlow(ctx, args...)
+	return reply, c.withRemedy(err)
 }
 
 // Pipeline sends the commands and returns their replies, including error replies. Canceling ctx
 // closes the connection.
 func (c *connection) Pipeline(ctx context.Context, commands ...[]string) ([]resp.Value, error) {
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
-	var request []byte
-	for _, args := range commands {
-		request = resp.AppendRequest(request, args...)
-	}
-	// The server may stop reading until its replies are read. If the write fails, so does a read.
-	var writing sync.WaitGroup
-	defer writing.Wait()
-	writing.Go(func() { _, _ = c.Write(request) })
 	replies := make([]resp.Value, len(commands))
-	for i := range replies {
-		var err error
-		if replies[i], err = resp.ReadReply(c.in, maxReplyBytes); err != nil {
-			_ = c.Close() // ends the write
-			return nil, cmp.Or(ctx.Err(), c.withRemedy(err))
-		}
+	err := c.Client.Pipeline(ctx, commands, func(i int, reply resp.Value) error {
+		replies[i] = reply
+		return nil
+	})
+	if err != nil {
+		return nil, c.withRemedy(err)
 	}
 	return replies, nil
 }
 
 // withRemedy adds advice to errors that are caused by the connection settings.
 func (c *connection) withRemedy(err error) error {
+	if err == nil {
+		return nil
+	}
+
 	err = withRemedy(err, c.secure)
 	if _, known := errors.AsType[remedyError](err); known {
 		return c.node.explain(err)

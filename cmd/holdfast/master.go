@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -58,7 +59,12 @@ func (s *server) doOnMaster(ctx context.Context, environ []string, args ...strin
 		return resp.None, err
 	}
 	defer c.Close()
-	return c.Do(ctx, args...)
+
+	reply, err := c.DoSlow(ctx, args...)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		err = fmt.Errorf(`%w; the command may still take effect, so check "holdfast status" before you repeat it`, err)
+	}
+	return reply, err
 }
 
 // dialMaster locates the master by querying s and connects to it. If s knows no master, the
@@ -107,13 +113,10 @@ func (c *connection) role(ctx context.Context) (r nodeRole, err error) {
 		r.master = true
 		return r, nil
 	}
-	if reply, err = c.Do(ctx, "INFO", "replication"); err != nil {
+
+	info, err := c.Info(ctx, "replication")
+	if err != nil {
 		return r, err
-	}
-	info := map[string]string{}
-	for line := range strings.Lines(string(reply.Bytes())) {
-		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
-		info[name] = value
 	}
 	r.master, r.phase = info["role"] == "master" || info["holdfast_leader"] == "1", info["holdfast_phase"]
 	if !r.master && info["master_host"] != "" {

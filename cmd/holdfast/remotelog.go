@@ -97,7 +97,12 @@ type remoteSnapshot struct {
 }
 
 func (s *remoteSnapshot) next() error {
-	reply, err := s.log.conn.Do(s.log.ctx, "RAFT", "READ", "STATE", strconv.FormatInt(s.offset, 10))
+	// The node takes a snapshot before it returns the first chunk.
+	do := s.log.conn.Do
+	if s.offset == 0 {
+		do = s.log.conn.DoSlow
+	}
+	reply, err := do(s.log.ctx, "RAFT", "READ", "STATE", strconv.FormatInt(s.offset, 10))
 	if err != nil {
 		return fmt.Errorf("read snapshot: %w", err)
 	}

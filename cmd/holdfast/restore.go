@@ -88,10 +88,9 @@ func (c *restoreClient) ReadLog(ctx context.Context, from uint64) (part pitr.Log
 		if err = c.connect(ctx); err != nil {
 			break
 		}
-		ctx, cancel := context.WithTimeout(ctx, replyTimeout)
 		log := remoteLog{ctx: ctx, conn: c.pool[0]}
 		part.Last, err = log.fetch(from)
-		if cancel(); err == nil {
+		if err == nil {
 			part.Cluster, part.Entries = log.cluster, log.batch
 			return part, nil
 		}
@@ -124,33 +123,26 @@ func (c *restoreClient) Send(ctx context.Context, commands []raftfsm.KeyCommand)
 
 // pipeline sends the commands, each in its database, and returns their replies.
 func (c *connection) pipeline(ctx context.Context, commands []raftfsm.KeyCommand) ([]resp.Value, error) {
-	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
-	defer cancel()
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
-	selects := func(i int) bool { return i == 0 || commands[i].DB != commands[i-1].DB }
-	var out []byte
-	for i := range commands {
-		if selects(i) {
-			out = resp.AppendRequest(out, "SELECT", strconv.Itoa(commands[i].DB))
+	var encoded []byte
+	var isSelect []bool // for each command in encoded
+	for i, command := range commands {
+		if i == 0 || command.DB != commands[i-1].DB {
+			encoded = resp.AppendRequest(encoded, "SELECT", strconv.Itoa(command.DB))
+			isSelect = append(isSelect, true)
 		}
-		out = appendCommand(out, commands[i].Args)
+		encoded = appendCommand(encoded, command.Args)
+		isSelect = append(isSelect, false)
 	}
-	if _, err := c.Write(out); err != nil {
-		return nil, err
-	}
-	replies := make([]resp.Value, len(commands))
-	for i := range commands {
-		reply, err := resp.ReadReply(c.in, maxReplyBytes)
-		if err == nil && selects(i) {
-			if reply.IsError() {
-				return nil, resp.Error(reply.Bytes())
-			}
-			reply, err = resp.ReadReply(c.in, maxReplyBytes)
+
+	replies := make([]resp.Value, 0, len(commands))
+	err := c.PipelineEncoded(ctx, encoded, len(isSelect), func(i int, reply resp.Value) error {
+		switch {
+		case !isSelect[i]:
+			replies = append(replies, reply)
+		case reply.IsError():
+			return resp.Error(reply.Bytes())
 		}
-		if err != nil {
-			return nil, err
-		}
-		replies[i] = reply
-	}
-	return replies, nil
+		return nil
+	})
+	return replies, err
 }

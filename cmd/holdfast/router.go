@@ -17,8 +17,6 @@ import (
 
 // slotMap returns the node's slot map, or nil if its cluster is not sharded.
 func (c *connection) slotMap(ctx context.Context) (m *slotmap.State, err error) {
-	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
-	defer cancel()
 	// Check INFO first, so that the SHARD INFO permission is needed only in cluster mode.
 	reply, err := c.Do(ctx, "INFO", "cluster")
 	if err != nil || !bytes.Contains(reply.Bytes(), []byte("cluster_enabled:1")) {

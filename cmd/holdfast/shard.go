@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sharding/shardctl"
 	"github.com/holdfast/holdfast/store/slotmap"
 )
@@ -144,7 +144,7 @@ func (p program) withShardTool(cmd *cobra.Command, checkArgs cobra.PositionalArg
 		switch err := run(t, ctx, cmd.Flags().Args()); {
 		case err != nil && ctx.Err() != nil:
 			return errors.New("interrupted; run the command again to continue")
-		case psyncclient.IsReply(err):
+		case respclient.IsReply(err):
 			return errors.New(strings.NewReplacer("ERR ", "", "TRYAGAIN ", "").Replace(err.Error()))
 		default:
 			return err

@@ -27,9 +27,8 @@ type writer struct {
 const (
 	retryTimeout  = time.Minute // how long to keep retrying while there is no master
 	retryInterval = 100 * time.Millisecond
-	probeTimeout  = 3 * time.Second  // for connecting to a node and asking for its role
-	replyTimeout  = 30 * time.Second // how long to wait for all replies to a pipeline
-	maxCommands   = 10_000           // maximum commands per pipeline
+	probeTimeout  = 3 * time.Second // for connecting to a node and asking for its role
+	maxCommands   = 10_000          // maximum commands per pipeline
 )
 
 func (w *writer) close() {
@@ -138,22 +137,12 @@ func appendCommand(dst []byte, args [][]byte) []byte {
 // flush sends the pending commands and returns the first error reply, if any. After an error, the
 // connection is unusable.
 func (w *writer) flush(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
-	defer cancel()
-	conn := w.conn // the callback may run after w.close
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if _, err := w.conn.Write(w.pending); err != nil {
-		return err
-	}
-	for range w.count {
-		reply, err := resp.ReadReply(w.conn.in, maxReplyBytes)
-		if err != nil {
-			return err
-		}
+	err := w.conn.PipelineEncoded(ctx, w.pending, w.count, func(_ int, reply resp.Value) error {
 		if reply.IsError() {
 			return fmt.Errorf("the cluster rejected a key: %w", resp.Error(reply.Bytes()))
 		}
-	}
+		return nil
+	})
 	w.pending, w.count = w.pending[:0], 0
-	return nil
+	return err
 }

@@ -3,16 +3,16 @@ package node
 import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/migrate/importer"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/store"
 )
 
 // remoteServer returns the connection settings for a source or shard at addr. Like a Redis replica,
 // each node takes the credentials from its own configuration, so the password is never stored in
 // the Raft log.
-func (b *base) remoteServer(addr string) *psyncclient.Server {
+func (b *base) remoteServer(addr string) *respclient.Server {
 	c := b.settings.Config()
-	return &psyncclient.Server{
+	return &respclient.Server{
 		Addr: addr, User: c.MasterUser, Password: c.NodePassword(), Dial: b.certs.Dialer(c),
 	}
 }

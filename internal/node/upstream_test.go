@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -18,8 +19,12 @@ func TestClusterReplicatesFromNode(t *testing.T) {
 	client := m.dial()
 	client.MustDo(t, "HSET", "h", "f", "v")
 	client.MustDo(t, "HPEXPIREAT", "h", "4000000000000", "FIELDS", "1", "f")
-	s := psyncclient.Server{Addr: testkit.Loopback(m.cfg.Port), Dial: (&net.Dialer{}).DialContext}
-	link, err := s.Follow(t.Context(), psyncclient.Position{}, 1<<20)
+	s := respclient.Server{Addr: testkit.Loopback(m.cfg.Port), Dial: (&net.Dialer{}).DialContext}
+	replica, err := s.Connect(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	link, err := psyncclient.Follow(t.Context(), replica, psyncclient.Position{}, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +61,7 @@ func TestClusterReplicatesFromNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if end, err := conn.End(t.Context()); err != nil || end.History != link.Position().History || end.Offset != link.Position().Offset {
+	if end, err := psyncclient.End(t.Context(), conn); err != nil || end.History != link.Position().History || end.Offset != link.Position().Offset {
 		t.Errorf("the stream ends at %+v (%v), and the follower is at %+v", end, err, link.Position())
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/integration/internal/verify"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sharding/mesh"
 	"github.com/holdfast/holdfast/internal/sharding/shardctl"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -93,7 +93,7 @@ func (d *deployment) operate(name string, limit time.Duration, command func(*sha
 	defer cancel()
 	t := &shardctl.Tool{Server: d.clusters[0].anyAddr(), Out: toolOutput{d.recorder}}
 	t.Dial = func(ctx context.Context, addr string) (shardctl.Conn, error) {
-		return (&psyncclient.Server{Addr: addr, Password: password, Dial: new(net.Dialer).DialContext}).Connect(ctx)
+		return (&respclient.Server{Addr: addr, Password: password, Dial: new(net.Dialer).DialContext}).Connect(ctx)
 	}
 	defer t.Close()
 	d.Event("operator", "shard "+name)

@@ -1,8 +1,6 @@
 package join
 
 import (
-	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 )
 
 // Prober identifies the server behind a data port. Like a Redis replica, it authenticates as
@@ -49,68 +48,52 @@ const (
 func (p *Prober) Probe(ctx context.Context, host, port string) (Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	addr := net.JoinHostPort(host, port)
-	conn, err := p.Dial(ctx, "tcp", addr)
+
+	server := respclient.Server{Addr: net.JoinHostPort(host, port), Dial: p.Dial}
+	c, err := server.Connect(ctx)
 	if err != nil {
 		return Server{}, err
 	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	f, err := p.exchange(conn)
-	if err != nil {
-		return Server{}, cmp.Or(ctx.Err(), err)
+	defer c.Close()
+	c.SetMaxReply(maxReply)
+
+	// Continue after a rejected login, because the port may not require one.
+	server.User, server.Password = p.User, p.Password
+	loginErr := server.Authenticate(ctx, c)
+	if loginErr != nil && !respclient.IsReply(loginErr) {
+		return Server{}, loginErr
 	}
-	f.Addr = reachableAddr(f.Addr, conn.RemoteAddr())
-	return f, nil
+
+	reply, err := c.Do(ctx, "REPLCONF", topology.ContactOption, "1")
+	if rejection, ok := errors.AsType[resp.Error](err); ok {
+		return classify(ctx, c, string(rejection), loginErr != nil)
+	}
+	if err != nil {
+		return Server{}, err
+	}
+
+	contact, err := topology.ParseContact(reply)
+	if err != nil {
+		return Server{}, err
+	}
+	contact.Addr = reachableAddr(contact.Addr, c.RemoteAddr())
+	return Server{KindHoldfast, contact}, nil
 }
 
-func (p *Prober) exchange(conn net.Conn) (Server, error) {
-	rd := bufio.NewReader(conn)
-	call := func(args ...string) (resp.Value, error) {
-		if _, err := conn.Write(resp.AppendRequest(nil, args...)); err != nil {
-			return resp.None, err
-		}
-		return resp.ReadReply(rd, maxReply)
-	}
-	var login resp.Value
-	var err error
-	switch {
-	case p.Password == "":
-	case p.User == "":
-		login, err = call("AUTH", p.Password)
-	default:
-		login, err = call("AUTH", p.User, p.Password)
-	}
-	if err != nil {
-		return Server{}, err
-	}
-	// Continue after a failed AUTH, because the port may have no password.
-	reply, err := call("REPLCONF", topology.ContactOption, "1")
-	if err != nil {
-		return Server{}, err
-	}
-	return classify(reply, login, func() (resp.Value, error) { return call("ROLE") })
-}
-
-// classify interprets the reply to REPLCONF. login is the reply to AUTH, if that command was sent.
-func classify(reply, login resp.Value, role func() (resp.Value, error)) (Server, error) {
-	if !reply.IsError() {
-		c, err := topology.ParseContact(reply)
-		return Server{KindHoldfast, c}, err
-	}
-	text := string(reply.Bytes())
+// classify interprets the text of an error reply to REPLCONF.
+func classify(ctx context.Context, c *respclient.Client, text string, loginFailed bool) (Server, error) {
 	switch code, _, _ := strings.Cut(text, " "); {
 	case text == string(resp.ErrEphemeral):
 		return Server{}, errors.New("the node is ephemeral, so no other node can join it")
 	// The server is a Sentinel or has renamed REPLCONF.
 	case strings.HasPrefix(text, "ERR unknown command"):
-		if r, err := role(); err == nil && len(r.Elems()) > 0 && string(r.Elems()[0].Bytes()) == "sentinel" {
+		if r, err := c.Do(ctx, "ROLE"); err == nil && len(r.Elems()) > 0 && string(r.Elems()[0].Bytes()) == "sentinel" {
 			return Server{Kind: KindSentinel}, nil
 		}
 		return Server{Kind: KindRedis}, nil
 	case code == "ERR":
 		return Server{Kind: KindRedis}, nil
-	case code == "NOAUTH" && login.IsError():
+	case code == "NOAUTH" && loginFailed:
 		return Server{}, errors.New("authentication with masteruser and masterauth failed")
 	case code == "NOAUTH":
 		return Server{}, errors.New("authentication is required; set masterauth")

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store/primacy"
 )
@@ -56,7 +56,7 @@ func isServer(peer primacy.Peer, addr string) bool {
 
 // heldServer is a connection over which a server's fence may be changed.
 type heldServer struct {
-	*psyncclient.Client
+	*respclient.Client
 	redisServer
 }
 
@@ -120,7 +120,7 @@ func (r *redisContact) hold(ctx context.Context, s *primacy.State) error {
 		servers = slices.Delete(servers, i, i+1)
 	}
 	servers = slices.Insert(servers, 0, master)
-	clients := make([]*psyncclient.Client, len(servers))
+	clients := make([]*respclient.Client, len(servers))
 	errs := parallel(len(servers), func(i int) (err error) {
 		clients[i], err = r.m.connectExclusively(ctx, servers[i].addr, s.Peer.Limits&primacy.NoFence == 0)
 		return err
@@ -141,7 +141,7 @@ func (r *redisContact) hold(ctx context.Context, s *primacy.State) error {
 
 // connectExclusively connects to a server. If exclusive is set, it also closes the connections that
 // this cluster has previously opened in the same way.
-func (m *Importer) connectExclusively(ctx context.Context, addr string, exclusive bool) (*psyncclient.Client, error) {
+func (m *Importer) connectExclusively(ctx context.Context, addr string, exclusive bool) (*respclient.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	server := m.server(addr)
@@ -234,7 +234,7 @@ func (r *redisContact) configure(ctx context.Context, h heldServer, replicas, la
 // is what the server may then do with writes.
 func (r *redisContact) save(ctx context.Context, h heldServer, replicas, afterRestart string) error {
 	_, err := h.Do(ctx, "CONFIG", "REWRITE")
-	if !psyncclient.IsReply(err) {
+	if !respclient.IsReply(err) {
 		return err
 	}
 	r.m.cfg.Logger.Warn("CONFIG REWRITE failed on a Redis server", "addr", h.addr, "min-replicas-to-write", replicas, "err", err)
@@ -245,8 +245,8 @@ func (r *redisContact) save(ctx context.Context, h heldServer, replicas, afterRe
 }
 
 // unpause ends CLIENT PAUSE. Redis before 6.2 lacks the command, and is never paused.
-func unpause(ctx context.Context, c *psyncclient.Client) error {
-	if _, err := c.Do(ctx, "CLIENT", "UNPAUSE"); !psyncclient.IsReply(err) {
+func unpause(ctx context.Context, c *respclient.Client) error {
+	if _, err := c.Do(ctx, "CLIENT", "UNPAUSE"); !respclient.IsReply(err) {
 		return err
 	}
 	return nil
@@ -378,7 +378,7 @@ func (r *redisContact) detach(ctx context.Context) error {
 
 // replicateFromSelf sends REPLICAOF. A Redis master often has no masterauth; if this cluster
 // requires a password, Redis then gets the credentials that the cluster's own nodes would use.
-func (r *redisContact) replicateFromSelf(ctx context.Context, c *psyncclient.Client) error {
+func (r *redisContact) replicateFromSelf(ctx context.Context, c *respclient.Client) error {
 	self, ok := r.m.cfg.Cluster.Master()
 	if !ok {
 		return errNoMaster

@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ha/registry"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/primacy"
 )
@@ -159,7 +159,7 @@ func (m *Importer) Exchange(ctx context.Context, user string, request []byte) ([
 }
 
 // exchange sends this cluster's claim on a connection and returns the response.
-func (x *exchanger) exchange(ctx context.Context, c *psyncclient.Client) (*message, error) {
+func (x *exchanger) exchange(ctx context.Context, c *respclient.Client) (*message, error) {
 	reply, err := c.Do(ctx, "STANDBY", "EXCHANGE", string(x.encodeMessage()))
 	if err != nil {
 		return nil, err
@@ -176,7 +176,7 @@ func (x *exchanger) exchange(ctx context.Context, c *psyncclient.Client) (*messa
 var errReplaced = errors.New("a different cluster is running at this address")
 
 // verifyPrimary returns an error unless the server is the master of this cluster's primary.
-func (x *exchanger) verifyPrimary(ctx context.Context, c *psyncclient.Client) error {
+func (x *exchanger) verifyPrimary(ctx context.Context, c *respclient.Client) error {
 	in, err := x.exchange(ctx, c)
 	switch s := x.m.state(); {
 	case err != nil:
@@ -197,7 +197,7 @@ func (x *exchanger) verifyPrimary(ctx context.Context, c *psyncclient.Client) er
 type answer struct {
 	*message
 	addr   string
-	client *psyncclient.Client
+	client *respclient.Client
 }
 
 // poll exchanges claims with the peer's master.

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store/primacy"
 )
@@ -60,7 +60,7 @@ func TestPeerNodesArePolledConcurrently(t *testing.T) {
 		}
 		m := &Importer{cfg: Config{
 			Cluster: namedCluster{},
-			Server:  func(addr string) *psyncclient.Server { return &psyncclient.Server{Addr: addr, Dial: hang} },
+			Server:  func(addr string) *respclient.Server { return &respclient.Server{Addr: addr, Dial: hang} },
 		}}
 		start := time.Now()
 		_, reach, err := (&exchanger{m: m}).findMaster(t.Context(), primacy.Peer{Addr: "h:1", Nodes: "h:1 h:2 h:3 h:4 h:5"})
@@ -83,7 +83,7 @@ func TestPeerIsPolledAtItsNewAddresses(t *testing.T) {
 	}
 	x := &exchanger{m: &Importer{cfg: Config{
 		Cluster: namedCluster{}, Clock: clock.System{},
-		Server: func(addr string) *psyncclient.Server { return &psyncclient.Server{Addr: addr, Dial: refuse} },
+		Server: func(addr string) *respclient.Server { return &respclient.Server{Addr: addr, Dial: refuse} },
 	}}}
 	x.heard.Store(&message{Cluster: "b", Nodes: []string{"new:1"}, received: x.m.cfg.Clock.Boot()})
 	x.poll(t.Context(), primacy.Peer{ID: "b", Addr: "old:1", Nodes: "old:1"})

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/migrate/preflight"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/migrate/replicator"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
@@ -38,7 +38,7 @@ type Config struct {
 	// Streams returns the state of the replication streams that this node serves.
 	Streams func() []psyncserver.Status
 	// Server returns the address, credentials and dialer with which to connect to the peer.
-	Server func(addr string) *psyncclient.Server
+	Server func(addr string) *respclient.Server
 	// System returns the replicated system state, or nil before the first entry is applied.
 	System func() *store.System
 	Clock  clock.Clock
@@ -172,8 +172,8 @@ func (m *Importer) resume(ctx context.Context) {
 
 // contact is the outcome of polling the peer, and holds the connections that were opened for it.
 type contact struct {
-	peer   primacy.Peer        // with its current addresses
-	master *psyncclient.Client // nil if the peer's master was not reached
+	peer   primacy.Peer       // with its current addresses
+	master *respclient.Client // nil if the peer's master was not reached
 	reach  primacy.Reach
 	event  primacy.Event // what the poll found; nil if it found nothing
 	// paired and active are as in primacy.Promote.
@@ -242,7 +242,7 @@ func (m *Importer) reconcile(ctx context.Context, c *contact) error {
 const catchUpTimeout = 3 * time.Second
 
 // catchUp waits until everything that the peer has streamed so far is applied.
-func (m *Importer) catchUp(ctx context.Context, master *psyncclient.Client) error {
+func (m *Importer) catchUp(ctx context.Context, master *respclient.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	return m.replicator.Drain(ctx, master)
@@ -304,14 +304,14 @@ func (m *Importer) confirm(ctx context.Context, s *primacy.State) error {
 func (m *Importer) progress() *store.Import { return cmp.Or(m.cfg.Store.Import(), &store.Import{}) }
 
 // server returns the connection settings for one of the peer's servers.
-func (m *Importer) server(addr string) *psyncclient.Server {
+func (m *Importer) server(addr string) *respclient.Server {
 	s := m.cfg.Server(addr)
 	s.Name = preflight.ClientNamePrefix + m.cfg.Cluster.ID()
 	return s
 }
 
 // verify returns an error unless the server is a valid source of data for this cluster.
-func (m *Importer) verify(ctx context.Context, c *psyncclient.Client) error {
+func (m *Importer) verify(ctx context.Context, c *respclient.Client) error {
 	if m.state().Peer.Kind == primacy.Holdfast {
 		return m.exchanger.verifyPrimary(ctx, c)
 	}
@@ -324,7 +324,7 @@ func (m *Importer) verify(ctx context.Context, c *psyncclient.Client) error {
 
 // preflight runs the preflight check and records its findings. If the check fails, the previous
 // findings remain in effect. The caller holds the turn.
-func (m *Importer) preflight(ctx context.Context, master *psyncclient.Client) {
+func (m *Importer) preflight(ctx context.Context, master *respclient.Client) {
 	findings, err := m.check(ctx, master)
 	if err != nil {
 		return
@@ -336,7 +336,7 @@ func (m *Importer) preflight(ctx context.Context, master *psyncclient.Client) {
 }
 
 // check runs the preflight check and returns one line per finding.
-func (m *Importer) check(ctx context.Context, master *psyncclient.Client) (string, error) {
+func (m *Importer) check(ctx context.Context, master *respclient.Client) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	target := preflight.Target{

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/migrate/replicator"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store/primacy"
 )
@@ -21,9 +21,9 @@ import (
 // redisContact is the part of a contact that is specific to Redis.
 type redisContact struct {
 	m         *Importer
-	addr      string              // of the master
-	master    *psyncclient.Client // nil if no connection was established
-	info      map[string]string   // the master's INFO
+	addr      string             // of the master
+	master    *respclient.Client // nil if no connection was established
+	info      map[string]string  // the master's INFO
 	source    primacy.Source
 	sentinels sentinels
 	reopened  []string     // see findReopened
@@ -158,7 +158,7 @@ func (r *redisContact) connect(ctx context.Context, follow bool) (err error) {
 }
 
 // readSettings returns a server's current values of the two directives of the fence.
-func readSettings(ctx context.Context, c *psyncclient.Client, addr string) (redisServer, error) {
+func readSettings(ctx context.Context, c *respclient.Client, addr string) (redisServer, error) {
 	replicas, err := c.Setting(ctx, minReplicas)
 	lag, lagErr := c.Setting(ctx, maxLag)
 	if err = cmp.Or(err, lagErr); err == nil && strings.Trim(replicas+lag, "0123456789") != "" {
@@ -178,7 +178,7 @@ const (
 )
 
 // epochRecords returns the holder of each epoch that the server has recorded.
-func epochRecords(ctx context.Context, c *psyncclient.Client) (map[uint64]string, error) {
+func epochRecords(ctx context.Context, c *respclient.Client) (map[uint64]string, error) {
 	reply, err := c.Do(ctx, "FUNCTION", "LIST", "LIBRARYNAME", replicator.EpochLibraryPrefix+"*")
 	records := map[uint64]string{}
 	for _, library := range reply.Elems() {
@@ -193,7 +193,7 @@ func epochRecords(ctx context.Context, c *psyncclient.Client) (map[uint64]string
 }
 
 // readEpoch returns the highest epoch that the server has recorded, and its holder.
-func (r *redisContact) readEpoch(ctx context.Context, c *psyncclient.Client) (epoch uint64, _ primacy.Holder, _ error) {
+func (r *redisContact) readEpoch(ctx context.Context, c *respclient.Client) (epoch uint64, _ primacy.Holder, _ error) {
 	records, err := epochRecords(ctx, c)
 	for e := range records {
 		epoch = max(epoch, e)
@@ -261,10 +261,10 @@ func (r *redisContact) probe(ctx context.Context, peer *primacy.Peer) error {
 	case mode == "cluster" && peer.Kind != primacy.RedisCluster:
 		return errors.New("it belongs to a Redis Cluster; use --from-cluster")
 	}
-	if _, err := r.master.Setting(ctx, minReplicas); psyncclient.IsReply(err) {
+	if _, err := r.master.Setting(ctx, minReplicas); respclient.IsReply(err) {
 		peer.Limits |= primacy.NoFence | primacy.NoEpoch | primacy.NoRollback
 	}
-	if _, err := epochRecords(ctx, r.master); psyncclient.IsReply(err) {
+	if _, err := epochRecords(ctx, r.master); respclient.IsReply(err) {
 		peer.Limits |= primacy.NoEpoch | primacy.NoRollback
 	}
 	if peer.Kind == primacy.RedisCluster {

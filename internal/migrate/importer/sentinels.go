@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/primacy"
 )
@@ -29,10 +29,10 @@ const (
 
 // sentinel is a connection to one of the source's Sentinels.
 type sentinel struct {
-	*psyncclient.Client        // nil if the connection failed
-	addr, name          string // of the Sentinel, and of the monitored master
-	master              string // the address that the Sentinel gives to applications
-	err                 error
+	*respclient.Client        // nil if the connection failed
+	addr, name         string // of the Sentinel, and of the monitored master
+	master             string // the address that the Sentinel gives to applications
+	err                error
 }
 
 type sentinels []sentinel
@@ -113,10 +113,10 @@ func (m *Importer) askSentinel(ctx context.Context, addr, name string) sentinel 
 		login.User, login.Password = "", password
 	}
 	s := sentinel{addr: addr, name: name}
-	if s.Client, s.err = (&psyncclient.Server{Addr: addr, Dial: login.Dial}).Connect(ctx); s.err == nil {
+	if s.Client, s.err = (&respclient.Server{Addr: addr, Dial: login.Dial}).Connect(ctx); s.err == nil {
 		s.err = s.refresh(ctx)
 	}
-	if psyncclient.IsReply(s.err) {
+	if respclient.IsReply(s.err) {
 		s.err = cmp.Or(login.Authenticate(ctx, s.Client), s.refresh(ctx))
 	}
 	if s.err != nil {

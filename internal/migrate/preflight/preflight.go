@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 )
 
 // ClientNamePrefix is followed by the cluster ID in the name of an importer's connections.
@@ -49,7 +49,7 @@ type Target struct {
 // A check is skipped if the source does not offer its command, as on managed services. A missing
 // ACL permission is a finding. Check returns an error, and no findings, only if the connection
 // fails or the source is temporarily unable to execute commands, for example while it is loading.
-func Check(ctx context.Context, c *psyncclient.Client, t Target) (findings []string, err error) {
+func Check(ctx context.Context, c *respclient.Client, t Target) (findings []string, err error) {
 	t.Login = cmp.Or(t.Login, "default")
 	k := &checker{client: c, target: t}
 	info, err := c.Info(ctx, "default")
@@ -71,7 +71,7 @@ func Check(ctx context.Context, c *psyncclient.Client, t Target) (findings []str
 
 // checker holds the state of one call to Check.
 type checker struct {
-	client   *psyncclient.Client
+	client   *respclient.Client
 	target   Target
 	findings []string
 	denied   []string // ACL rules that the user on the source lacks

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/migrate/preflight"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -24,9 +24,9 @@ func matching() target {
 	return target{ID: "self", Users: []string{"default"}, Now: skewed(0)}
 }
 
-func connect(t *testing.T, redis *testkit.Redis, user string) *psyncclient.Client {
+func connect(t *testing.T, redis *testkit.Redis, user string) *respclient.Client {
 	t.Helper()
-	server := psyncclient.Server{Addr: redis.Addr(), Dial: new(net.Dialer).DialContext}
+	server := respclient.Server{Addr: redis.Addr(), Dial: new(net.Dialer).DialContext}
 	if user != "" {
 		server.User, server.Password = user, "secret"
 	}
@@ -39,7 +39,7 @@ func connect(t *testing.T, redis *testkit.Redis, user string) *psyncclient.Clien
 }
 
 // expect fails unless the only finding contains want, or there is none and want is empty.
-func expect(t *testing.T, c *psyncclient.Client, to target, want string) []string {
+func expect(t *testing.T, c *respclient.Client, to target, want string) []string {
 	t.Helper()
 	got, err := preflight.Check(t.Context(), c, to)
 	if err != nil || len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, ""), want) {
@@ -130,7 +130,7 @@ func TestUnavailableSourceIsAnError(t *testing.T) {
 	testkit.MustDial(t, redis.Addr()).MustDo(t, "CONFIG", "SET", "requirepass", "secret")
 	closed, unauthenticated := connect(t, redis, "default"), connect(t, redis, "")
 	_ = closed.Close()
-	for _, c := range []*psyncclient.Client{closed, unauthenticated} {
+	for _, c := range []*respclient.Client{closed, unauthenticated} {
 		if got, err := preflight.Check(t.Context(), c, matching()); err == nil || got != nil {
 			t.Errorf("got %q, %v; want only an error", got, err)
 		}

@@ -1,3 +1,5 @@
+// Package psyncclient implements the replica side of Redis replication. It receives a full sync and
+// then a stream of writes with their offsets. The caller is responsible for applying them.
 package psyncclient
 
 import (
@@ -15,6 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
@@ -33,6 +36,28 @@ type Position struct {
 	Clock int64
 }
 
+// ErrNoMaster is returned by End if the server is not a master.
+var ErrNoMaster = errors.New("the server is not a master")
+
+// End returns the current end of the server's replication stream. A Holdfast node that has a stream
+// reports it regardless of its role, because a fenced cluster must still be drained.
+func End(ctx context.Context, c *respclient.Client) (Position, error) {
+	info, err := c.Info(ctx, "replication")
+	if err != nil {
+		return Position{}, err
+	}
+	end, offset := Position{History: info["master_replid"]}, info["master_repl_offset"]
+	// On a Holdfast node, master_repl_offset refers to the Raft log, so use the stream fields
+	// instead.
+	if id, ok := info["holdfast_stream_id"]; ok {
+		end.History, offset, end.Mark = id, info["holdfast_stream_offset"], info["holdfast_stream_mark"]
+	} else if role := info["role"]; role != "master" {
+		return Position{}, fmt.Errorf("%w: its role is %q", ErrNoMaster, role)
+	}
+	end.Offset, err = strconv.ParseInt(offset, 10, 64)
+	return end, err
+}
+
 // Link is a replication connection to a Redis server. Only Ack and Close are safe for concurrent
 // use.
 type Link struct {
@@ -45,12 +70,11 @@ type Link struct {
 		names []uint64 // sorted fingerprints of the omitted keys
 	}
 	known  int // number of keys the replica had; see Position.Keys
-	client *Client
+	client *respclient.Client
 	in     *resp.Reader
 	at     Position
 	stream stream
 	acked  atomic.Int64 // offset to acknowledge; -1 during the full sync
-	idle   *time.Timer  // closes an idle connection
 	cancel func()       // stops ackLoop
 	ended  sync.WaitGroup
 }
@@ -58,28 +82,16 @@ type Link struct {
 const (
 	ackEvery = time.Second
 	partSize = 512 << 10 // approximate bytes per part of a large collection
-	// idleTimeout is how long the server may stay silent. By default, Redis sends a PING every ten
-	// seconds.
-	idleTimeout = 60 * time.Second
 	// valkeyVersion is the version reported to Valkey servers. Package rdb can read the RDB format
 	// of that version.
 	valkeyVersion = "9.0.0"
 )
 
-// Follow connects to the server and calls Client.Follow.
-func (s *Server) Follow(ctx context.Context, from Position, limit int64) (*Link, error) {
-	c, err := s.Connect(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return c.Follow(ctx, from, limit)
-}
-
 // Follow starts replicating at the given position, falling back to a full sync if the server cannot
 // continue from there. The stream fails with ErrStream if a command or transaction is larger than
 // limit bytes. The Link acknowledges its offset every second until the caller closes it. The Link
 // takes over the connection, which is closed if Follow fails.
-func (c *Client) Follow(ctx context.Context, from Position, limit int64) (*Link, error) {
+func Follow(ctx context.Context, c *respclient.Client, from Position, limit int64) (*Link, error) {
 	l := &Link{client: c, at: from, known: from.Keys}
 	if err := l.handshake(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -87,13 +99,12 @@ func (c *Client) Follow(ctx context.Context, from Position, limit int64) (*Link,
 	limits := resp.DefaultLimits()
 	// Redis accepts more arguments per command than Holdfast, so replace the default limits.
 	limits.MaxQuery, limits.MaxArgs = int(limit), int(limit/argSize)
-	l.in = resp.NewReader(c.in, limits)
+	l.in = resp.NewReader(c.Reader(), limits)
 	l.stream.db, l.stream.limit = l.at.DB, limit
 	l.acked.Store(l.at.Offset)
 	if l.Full {
 		l.acked.Store(-1)
 	}
-	l.idle = time.AfterFunc(idleTimeout, func() { _ = c.Close() })
 	ctx, l.cancel = context.WithCancel(ctx)
 	context.AfterFunc(ctx, func() { _ = c.Close() })
 	l.ended.Go(func() { l.ackLoop(ctx) })
@@ -124,7 +135,7 @@ func (l *Link) handshake(ctx context.Context) error {
 	}
 	// Valkey 9 sends hash field TTLs only to replicas that declare a recent version. Redis rejects
 	// this option.
-	if _, err := l.client.Do(ctx, "REPLCONF", "version", valkeyVersion); err != nil && !IsReply(err) {
+	if _, err := l.client.Do(ctx, "REPLCONF", "version", valkeyVersion); err != nil && !respclient.IsReply(err) {
 		return err
 	}
 	history, next := "?", int64(-1)
@@ -158,10 +169,10 @@ func (l *Link) Position() Position { return l.at }
 // the first error. A large collection is passed in several parts; see rdb.Stream.Split. A string or
 // a part may be at most limit bytes long.
 func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
-	if err := l.client.skipLines(l.idle); err != nil {
+	if err := l.client.SkipKeepalives(); err != nil {
 		return err
 	}
-	line, err := l.client.in.ReadSlice('\n') // limited to the buffer size
+	line, err := l.client.Reader().ReadSlice('\n') // limited to the buffer size
 	if err != nil {
 		return err
 	}
@@ -170,10 +181,9 @@ func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
 		return errors.New("the full sync has an invalid header")
 	}
 	mark, marked := strings.CutPrefix(size, "EOF:")
-	in := rdb.NewStream(l.client.in, limit)
+	in := rdb.NewStream(l.client.Reader(), limit)
 	in.Split(partSize)
 	for {
-		l.idle.Reset(idleTimeout)
 		r, err := in.Next()
 		if errors.Is(err, io.EOF) {
 			break
@@ -197,7 +207,7 @@ func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
 	slices.Sort(l.unchanged.names)
 	if marked {
 		end := make([]byte, len(mark))
-		if _, err := io.ReadFull(l.client.in, end); err != nil {
+		if _, err := io.ReadFull(l.client.Reader(), end); err != nil {
 			return err
 		}
 		if string(end) != mark {
@@ -224,13 +234,12 @@ func (l *Link) Omitted() int { return len(l.unchanged.names) }
 // are valid until the next call. Next returns ErrStream if reconnecting would not help.
 func (l *Link) Next() ([]Step, error) {
 	commands, err := l.in.ReadPipeline()
-	if IsReply(err) || errors.Is(err, resp.ErrQueryLimit) {
+	if respclient.IsReply(err) || errors.Is(err, resp.ErrQueryLimit) {
 		return nil, fmt.Errorf("%w: %w", ErrStream, err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	l.idle.Reset(idleTimeout)
 	steps, err := l.stream.steps(l.at.Offset, commands)
 	for i := range commands {
 		l.at.Offset += int64(commands[i].Size)
@@ -258,14 +267,13 @@ func (l *Link) sendAck() error {
 	if offset := l.acked.Load(); offset >= 0 {
 		text = resp.AppendRequest(nil, "REPLCONF", "ACK", strconv.FormatInt(offset, 10))
 	}
-	_, err := l.client.conn.Write(text)
+	_, err := l.client.Write(text)
 	return err
 }
 
 // Close closes the connection.
 func (l *Link) Close() {
 	l.cancel()
-	l.idle.Stop()
 	_ = l.client.Close()
 	l.ended.Wait()
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 )
 
 // A server with a large dataset may take arbitrarily long to write its RDB file. Until the file is
@@ -49,8 +50,12 @@ func fakeLink(t *testing.T, send func(to io.Writer)) *Link {
 		go func() { _, _ = io.Copy(io.Discard, in) }()
 		send(there)
 	}()
-	s := Server{Dial: func(context.Context, string, string) (net.Conn, error) { return here, nil }}
-	link, err := s.Follow(t.Context(), Position{}, 1<<10)
+	s := respclient.Server{Dial: func(context.Context, string, string) (net.Conn, error) { return here, nil }}
+	c, err := s.Connect(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	link, err := Follow(t.Context(), c, Position{}, 1<<10)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +66,7 @@ func fakeLink(t *testing.T, send func(to io.Writer)) *Link {
 // P7: a malicious server cannot make the client buffer unbounded data.
 func TestLinkMemoryIsBounded(t *testing.T) {
 	nothing := func(*rdb.Record) error { return nil }
-	endless := fakeLink(t, func(to io.Writer) { _, _ = io.WriteString(to, "$"+strings.Repeat("1", 2*bufferSize)) })
+	endless := fakeLink(t, func(to io.Writer) { _, _ = io.WriteString(to, "$"+strings.Repeat("1", 1<<20)) })
 	if err := endless.Copy(1<<20, nothing); !errors.Is(err, bufio.ErrBufferFull) {
 		t.Errorf("unterminated line: %v", err)
 	}

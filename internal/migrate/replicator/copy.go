@@ -364,7 +364,12 @@ func (r *Replicator) readAll(ctx context.Context, peer primacy.Peer, fn func(rec
 	if !peer.Kind.Streams() {
 		return r.scanSource(ctx, peer.Kind, peer.Addr, nil, fn)
 	}
-	link, err := r.cfg.Server(peer.Addr).Follow(ctx, psyncclient.Position{}, r.cfg.Memory.Budget())
+
+	c, err := r.cfg.Server(peer.Addr).Connect(ctx)
+	if err != nil {
+		return err
+	}
+	link, err := psyncclient.Follow(ctx, c, psyncclient.Position{}, r.cfg.Memory.Budget())
 	if err != nil {
 		return err
 	}

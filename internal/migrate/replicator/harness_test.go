@@ -17,11 +17,11 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/migrate/replicator"
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/leak"
@@ -117,8 +117,8 @@ func (c *cluster) apply(op [][]byte) (reply resp.Value) {
 // onOperation sets the intercept function.
 func (c *cluster) onOperation(fn func(op [][]byte) bool) { c.intercept.Store(&fn) }
 
-func server(addr string) *psyncclient.Server {
-	return &psyncclient.Server{Addr: addr, Dial: new(net.Dialer).DialContext}
+func server(addr string) *respclient.Server {
+	return &respclient.Server{Addr: addr, Dial: new(net.Dialer).DialContext}
 }
 
 // failOver replaces the Replicator, so that only the replicated state survives.
@@ -128,7 +128,7 @@ func (c *cluster) failOver() {
 	r := replicator.New(replicator.Config{
 		Store: c.store, Table: c.table, Settings: c.settings, Log: c, Memory: c, Server: server,
 		Clock: clock.System{}, Logger: slog.New(slog.NewTextHandler(c.t.Output(), nil)),
-		Verify: func(context.Context, *psyncclient.Client) error {
+		Verify: func(context.Context, *respclient.Client) error {
 			if err := c.verify.Load(); err != nil {
 				return *err
 			}
@@ -168,7 +168,7 @@ func (c *cluster) repoint(addr string) {
 	c.setPrimacy(func(s *primacy.State) { s.Peer.Addr = addr }, nil)
 }
 
-func (c *cluster) connect() *psyncclient.Client {
+func (c *cluster) connect() *respclient.Client {
 	c.t.Helper()
 	conn, err := server(c.store.Primacy().Peer.Addr).Connect(c.t.Context())
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
@@ -32,11 +33,11 @@ type Config struct {
 	Log      Log
 	Memory   Memory
 	// Server returns the credentials and dialer with which to connect to a source server.
-	Server func(addr string) *psyncclient.Server
+	Server func(addr string) *respclient.Server
 	// Verify checks that c, which is connected to the peer's address, leads to the peer's master.
 	// It is called before each sync or scan pass and before each advance of CompleteUntil. An error
 	// ends the session and is reported by Problem.
-	Verify func(ctx context.Context, c *psyncclient.Client) error
+	Verify func(ctx context.Context, c *respclient.Client) error
 	Clock  clock.Clock
 	Logger *slog.Logger
 }
@@ -229,7 +230,7 @@ func (r *Replicator) Pause(ctx context.Context) (cleanup []command.Effect, resum
 //
 // For a streaming source, c must be connected to the source's master. For other sources, c is
 // ignored, and Drain runs a new scan pass, which fails if it makes no progress for 15 seconds.
-func (r *Replicator) Drain(ctx context.Context, c *psyncclient.Client) (err error) {
+func (r *Replicator) Drain(ctx context.Context, c *respclient.Client) (err error) {
 	r.Refresh()
 	if kind := r.status().target.kind; kind.Streams() {
 		err = r.drainStream(ctx, c, kind)
@@ -246,7 +247,7 @@ func (r *Replicator) Drain(ctx context.Context, c *psyncclient.Client) (err erro
 }
 
 // drainStream calls catchUp until a session is following the source's current stream.
-func (r *Replicator) drainStream(ctx context.Context, c *psyncclient.Client, kind primacy.Kind) error {
+func (r *Replicator) drainStream(ctx context.Context, c *respclient.Client, kind primacy.Kind) error {
 	const reconnectPoll = 50 * time.Millisecond // each attempt queries the source
 	wake.Notify(r.wake)                         // skip the backoff
 	for {
@@ -264,8 +265,8 @@ func (r *Replicator) drainStream(ctx context.Context, c *psyncclient.Client, kin
 }
 
 // catchUp waits until the stream has been applied up to its current end, and returns that position.
-func (r *Replicator) catchUp(ctx context.Context, c *psyncclient.Client) (psyncclient.Position, error) {
-	end, err := c.End(ctx)
+func (r *Replicator) catchUp(ctx context.Context, c *respclient.Client) (psyncclient.Position, error) {
+	end, err := psyncclient.End(ctx, c)
 	for ; err == nil; err = r.sleep(ctx, pollInterval) {
 		switch applied := r.status().applied; {
 		case applied.History == "" || applied.History != end.History:

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/primacy"
@@ -128,7 +128,7 @@ func (s *session) pass(ctx context.Context) error {
 
 // checkMasters verifies the source and records which Redis processes the pass reads. It returns a
 // haltError if one of them has been restarted since the previous pass.
-func (s *session) checkMasters(ctx context.Context, seed *psyncclient.Client, masters map[string]*psyncclient.Client) error {
+func (s *session) checkMasters(ctx context.Context, seed *respclient.Client, masters map[string]*respclient.Client) error {
 	if err := s.cfg.Verify(ctx, seed); err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func (s *session) checkMasters(ctx context.Context, seed *psyncclient.Client, ma
 }
 
 // mastersCheck is given connections to a peer's address and to each of its masters, by address.
-type mastersCheck func(ctx context.Context, seed *psyncclient.Client, masters map[string]*psyncclient.Client) error
+type mastersCheck func(ctx context.Context, seed *respclient.Client, masters map[string]*respclient.Client) error
 
 // scanSource calls fn with the libraries of a Redis deployment, and at least once with every key
 // that exists throughout the call. It first calls check, unless that is nil.
@@ -160,7 +160,7 @@ func (r *Replicator) scanSource(ctx context.Context, kind primacy.Kind, addr str
 		return err
 	}
 	defer seed.Close()
-	before, masters := layout{masters: []string{addr}}, map[string]*psyncclient.Client{}
+	before, masters := layout{masters: []string{addr}}, map[string]*respclient.Client{}
 	if kind == primacy.RedisCluster {
 		if before, err = clusterLayout(ctx, seed, addr); err != nil {
 			return err
@@ -201,9 +201,9 @@ func (r *Replicator) scanSource(ctx context.Context, kind primacy.Kind, addr str
 var errSlotsMoved = errors.New("slots of the Redis Cluster moved during the scan")
 
 // scanLibraries calls fn with each function library. Redis before 7.0 has none.
-func scanLibraries(ctx context.Context, c *psyncclient.Client, fn func(rec *rdb.Record) error) error {
+func scanLibraries(ctx context.Context, c *respclient.Client, fn func(rec *rdb.Record) error) error {
 	reply, err := c.Do(ctx, "FUNCTION", "LIST", "WITHCODE")
-	if psyncclient.IsReply(err) && !isBusy(err) {
+	if respclient.IsReply(err) && !isBusy(err) {
 		return nil
 	}
 	for _, library := range reply.Elems() {
@@ -217,7 +217,7 @@ func scanLibraries(ctx context.Context, c *psyncclient.Client, fn func(rec *rdb.
 }
 
 // scanServer calls fn with the keys of each database that is not empty.
-func (r *Replicator) scanServer(ctx context.Context, c *psyncclient.Client, kind primacy.Kind, fn func(rec *rdb.Record) error) error {
+func (r *Replicator) scanServer(ctx context.Context, c *respclient.Client, kind primacy.Kind, fn func(rec *rdb.Record) error) error {
 	c.SetMaxReply(r.cfg.Memory.Budget())
 	keyspace, err := c.Info(ctx, "keyspace")
 	for name := range keyspace {
@@ -238,9 +238,9 @@ func (r *Replicator) scanServer(ctx context.Context, c *psyncclient.Client, kind
 	return err
 }
 
-func (r *Replicator) scanDB(ctx context.Context, c *psyncclient.Client, db int, fn func(rec *rdb.Record) error) error {
+func (r *Replicator) scanDB(ctx context.Context, c *respclient.Client, db int, fn func(rec *rdb.Record) error) error {
 	// A server that has only database 0 may reject SELECT.
-	if _, err := c.Do(ctx, "SELECT", strconv.Itoa(db)); err != nil && (db != 0 || !psyncclient.IsReply(err) || isBusy(err)) {
+	if _, err := c.Do(ctx, "SELECT", strconv.Itoa(db)); err != nil && (db != 0 || !respclient.IsReply(err) || isBusy(err)) {
 		return err
 	}
 	for cursor := "0"; ; {
@@ -262,7 +262,7 @@ func (r *Replicator) scanDB(ctx context.Context, c *psyncclient.Client, db int, 
 }
 
 // dump calls fn with each of the keys that still exists.
-func (r *Replicator) dump(ctx context.Context, c *psyncclient.Client, db int, keys []resp.Value, fn func(rec *rdb.Record) error) error {
+func (r *Replicator) dump(ctx context.Context, c *respclient.Client, db int, keys []resp.Value, fn func(rec *rdb.Record) error) error {
 	const noSuchKey = -2
 	requests := make([][]string, 2*len(keys))
 	for i, key := range keys {
@@ -304,12 +304,12 @@ type layout struct {
 
 // ClusterNodes returns the addresses of the nodes of a Redis Cluster. c must be connected to the
 // node at addr. The first master serves slot 0. ClusterNodes fails if any slot has no master.
-func ClusterNodes(ctx context.Context, c *psyncclient.Client, addr string) (masters, replicas []string, err error) {
+func ClusterNodes(ctx context.Context, c *respclient.Client, addr string) (masters, replicas []string, err error) {
 	l, err := clusterLayout(ctx, c, addr)
 	return l.masters, l.replicas, err
 }
 
-func clusterLayout(ctx context.Context, c *psyncclient.Client, addr string) (l layout, err error) {
+func clusterLayout(ctx context.Context, c *respclient.Client, addr string) (l layout, err error) {
 	const slots = 1 << 14
 	reply, err := c.Do(ctx, "CLUSTER", "SLOTS")
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/primacy"
@@ -165,7 +166,7 @@ func (s *session) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	link, err := c.Follow(ctx, s.resumePosition(record, began), s.cfg.Memory.Budget())
+	link, err := psyncclient.Follow(ctx, c, s.resumePosition(record, began), s.cfg.Memory.Budget())
 	if err != nil {
 		return err
 	}
@@ -267,7 +268,7 @@ func (s *session) trackCompleteness(ctx context.Context) error {
 	}
 }
 
-func (s *session) advanceCompleteness(ctx context.Context, c *psyncclient.Client) error {
+func (s *session) advanceCompleteness(ctx context.Context, c *respclient.Client) error {
 	now := s.cfg.Log.Now()
 	if err := s.cfg.Verify(ctx, c); err != nil {
 		return err
@@ -294,7 +295,7 @@ func isBusy(err error) bool {
 
 // checkHistory returns a haltError if a streaming source may lack writes that this cluster has.
 // Otherwise it returns a mark that identifies the source but no position.
-func (s *session) checkHistory(ctx context.Context, c *psyncclient.Client, record *store.Import) (mark string, err error) {
+func (s *session) checkHistory(ctx context.Context, c *respclient.Client, record *store.Import) (mark string, err error) {
 	if s.target.kind == primacy.Holdfast {
 		info, err := c.Info(ctx, "replication")
 		if err != nil {
@@ -317,7 +318,7 @@ func hasPosition(mark string) bool { return mark != "" && !strings.HasSuffix(mar
 
 // masterInfo returns the INFO fields of a Redis master. It fails for a server that is a replica or
 // is still loading, because the history of such a server is about to change.
-func masterInfo(ctx context.Context, c *psyncclient.Client) (map[string]string, error) {
+func masterInfo(ctx context.Context, c *respclient.Client) (map[string]string, error) {
 	info, err := c.Info(ctx, "default")
 	switch {
 	case err != nil:

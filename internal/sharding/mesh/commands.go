@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store/slotmap"
 )
@@ -67,7 +67,7 @@ func (m *Mesh) serveProbe(c Conn, args [][]byte) resp.Value {
 	return resp.BulkString(info.Cluster)
 }
 
-func probe(ctx context.Context, server *psyncclient.Server) (*Info, error) {
+func probe(ctx context.Context, server *respclient.Server) (*Info, error) {
 	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
 	defer cancel()
 	c, err := server.Connect(ctx)

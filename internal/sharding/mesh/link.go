@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/slotmap"
@@ -158,7 +158,7 @@ func (l *link) follow(ctx context.Context, n *slotmap.Node) error {
 
 // poll waits for messages, or for a report whose version differs from the given one. It returns the
 // current version.
-func (l *link) poll(ctx context.Context, c *psyncclient.Client, version string) (string, error) {
+func (l *link) poll(ctx context.Context, c *respclient.Client, version string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
 	defer cancel()
 	reply, err := c.Do(ctx, "SHARD", "WATCH", version, strconv.FormatInt(l.cursor, 10))

@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/slotmap"
@@ -35,7 +35,7 @@ type Config struct {
 	// after confirming its leadership, and may wait for an election.
 	Local func(confirm bool) clusterapi.View
 	// Server returns the connection settings for a node of any shard.
-	Server func(addr string) *psyncclient.Server
+	Server func(addr string) *respclient.Server
 	// Deliver passes messages from other shards to this node's subscribers.
 	Deliver func(messages []store.Event)
 	Log     *slog.Logger
@@ -242,12 +242,12 @@ func (m *Mesh) PeerAddr(p *slotmap.Peer, secure bool) string {
 }
 
 // MasterOf returns the connection settings for a peer's last known master.
-func (m *Mesh) MasterOf(p *slotmap.Peer) *psyncclient.Server {
+func (m *Mesh) MasterOf(p *slotmap.Peer) *respclient.Server {
 	shard := m.describe(p)
 	return m.server(&shard.MasterNode().Node)
 }
 
-func (m *Mesh) server(n *slotmap.Node) *psyncclient.Server {
+func (m *Mesh) server(n *slotmap.Node) *respclient.Server {
 	return m.cfg.Server(Addr(n, m.cfg.Settings.Config().NodesUseTLS()))
 }
 

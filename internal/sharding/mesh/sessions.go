@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store/session"
 	"github.com/holdfast/holdfast/store/slotmap"
@@ -98,7 +98,7 @@ func (m *Mesh) askAll(ctx context.Context, request []string) []part {
 }
 
 // ask sends the request to the master of the given cluster, and stores the answer in p.
-func (m *Mesh) ask(ctx context.Context, p *part, master *psyncclient.Server, cluster string, request []string) error {
+func (m *Mesh) ask(ctx context.Context, p *part, master *respclient.Server, cluster string, request []string) error {
 	reply, err := m.conns.do(ctx, master, request)
 	fields := reply.Elems()
 	switch {
@@ -175,19 +175,19 @@ type pool struct {
 }
 
 type idleConn struct {
-	*psyncclient.Client
+	*respclient.Client
 	addr  string
 	since time.Duration // clock.Mono
 }
 
-func (p *pool) do(ctx context.Context, server *psyncclient.Server, request []string) (reply resp.Value, err error) {
+func (p *pool) do(ctx context.Context, server *respclient.Server, request []string) (reply resp.Value, err error) {
 	c := p.take(func(c idleConn) bool { return c.addr == server.Addr })
 	if c == nil {
 		if c, err = server.Connect(ctx); err != nil {
 			return reply, err
 		}
 	}
-	if reply, err = c.Do(ctx, request...); err != nil && !psyncclient.IsReply(err) {
+	if reply, err = c.Do(ctx, request...); err != nil && !respclient.IsReply(err) {
 		_ = c.Close() // the first error takes precedence
 		return reply, err
 	}
@@ -198,7 +198,7 @@ func (p *pool) do(ctx context.Context, server *psyncclient.Server, request []str
 }
 
 // take removes a matching connection from the pool, or returns nil.
-func (p *pool) take(match func(c idleConn) bool) (c *psyncclient.Client) {
+func (p *pool) take(match func(c idleConn) bool) (c *respclient.Client) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if i := slices.IndexFunc(p.idle, match); i >= 0 {

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sharding/mesh"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
@@ -132,7 +132,7 @@ func (m *Migrator) attempt(ctx context.Context, id uint64) error {
 type stream struct {
 	*Migrator
 	ctx    context.Context
-	conn   *psyncclient.Client // to the target's master
+	conn   *respclient.Client // to the target's master
 	target *slotmap.Peer
 	sender slotmap.Sender
 	lag    int64 // upper bound on how far the target's cluster time is behind, in ms

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sharding/mesh"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store/slotmap"
@@ -162,7 +162,7 @@ var errDirective = errors.New(`set "sharded yes" on every node of the cluster, a
 // open returns the cluster of the node at addr. It may have no master.
 func (t *Tool) open(ctx context.Context, addr string) (*shard, error) {
 	info, err := t.info(ctx, addr)
-	if psyncclient.IsReply(err) { // the node may still be loading
+	if respclient.IsReply(err) { // the node may still be loading
 		err = retry(ctx, failoverWait, func() error {
 			info, err = t.info(ctx, addr)
 			return err
