@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
@@ -533,4 +534,40 @@ func TestTicksKeepEntriesWithinTheirLimits(t *testing.T) {
 	if alone != 2 {
 		t.Errorf("%d big entries", alone)
 	}
+}
+
+// A write whose client has left is dropped only after a long time in the queue, and never as if it
+// had been rejected, so that the connection's later commands cannot overtake it (P5).
+func TestBacklogOfDisconnectedClientsIsDropped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = time.Second
+		r := newMaster(t, func(c *raftfsm.ProposerConfig) {
+			c.Timeout, c.Alone = timeout, func() bool { return true }
+		})
+		submit := func(key string, left bool) *command.Batch {
+			b := batch(set(key, fat))
+			b.Abandoned = func() bool { return left }
+			r.prop.Submit(b)
+			synctest.Wait()
+			return b
+		}
+
+		r.loop.Hold()
+		submit("in flight", false)
+		submit("also in flight", false)
+		stale, patient := submit("stale", true), submit("patient", false)
+		clock.Sleep(t.Context(), 2*timeout)
+		recent := submit("recent", true)
+		r.loop.Release()
+
+		for _, b := range []*command.Batch{stale, patient, recent} {
+			waitDone(t, b)
+		}
+		wantOutcomes(t, stale, doubt)
+		for key, want := range map[string]bool{"stale": false, "patient": true, "recent": true} {
+			if got := r.value(key) == fat; got != want {
+				t.Errorf("%s: written %t, want %t", key, got, want)
+			}
+		}
+	})
 }

@@ -3,6 +3,7 @@ package respserver_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/store"
 )
 
 const (
@@ -455,4 +457,58 @@ func TestCloseUnanswered(t *testing.T) {
 	p.wantAll("OK")
 	p.wantClosed()
 	r.dial(t).want("GET a", "1")
+}
+
+// busyNode makes each read wait as if behind other clients' expensive reads.
+type busyNode struct {
+	*fakeNode
+	wait func()
+}
+
+func (n busyNode) View(db int, fn func(*store.Reader)) []store.ExpiredKey {
+	n.wait()
+	return n.fakeNode.View(db, fn)
+}
+
+// P7: after a long wait, a read is executed only if its client is still connected.
+func TestQueuedReadOfDisconnectedClientIsCanceled(t *testing.T) {
+	t.Parallel()
+	halfClosed := make(chan struct{})
+	r := start(t, func(c *respserver.Config) {
+		c.Data = busyNode{c.Data.(*fakeNode), func() {
+			<-halfClosed
+			clock.Sleep(t.Context(), 1100*time.Millisecond) // longer than the grace period
+		}}
+	})
+
+	patient, gone := r.dial(t), r.dial(t)
+	patient.send("GET a")
+	gone.send("GET a")
+	if err := gone.conn.(*net.TCPConn).CloseWrite(); err != nil {
+		t.Error(err)
+	}
+	close(halfClosed)
+
+	patient.wantAll("null")
+	gone.wantAll(formatReply(resp.Err(resp.ErrAbandoned)))
+}
+
+// P4: a read waits for one tick, however many keys have expired, and shows none of them.
+func TestReadOfManyExpiredKeysWaitsOnce(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	keys := make([]string, 20_000)
+	r.node.store.Update(r.node.clock.WallMilli(), 1, func(tx *store.Tx) {
+		tx.Begin(0)
+		for i := range keys {
+			keys[i] = fmt.Sprint("k", i)
+			tx.Set([]byte(keys[i]), store.StringValue([]byte("v")), tx.Now()+100)
+		}
+	})
+	r.node.clock.Advance(200 * time.Millisecond)
+
+	got := r.dial(t).do("MGET " + strings.Join(keys, " "))
+	if missing, ticks := strings.Count(got, "null"), r.node.expires.Load(); missing != len(keys) || ticks != 1 {
+		t.Errorf("%d of %d keys are missing after %d ticks: %.80s", missing, len(keys), ticks, got)
+	}
 }

@@ -239,3 +239,23 @@ func TestAverageTTLDoesNotOverflow(t *testing.T) {
 		t.Errorf("all TTLs are %d, but the average is %d", int64(never-now), got)
 	}
 }
+
+// P4: a view at the committed time hides exactly the keys that had expired by the last update, and
+// finds a live key among any number of them.
+func TestCommittedViewDuringMassExpiry(t *testing.T) {
+	s := store.New(1)
+	s.Update(1, 0, func(tx *store.Tx) {
+		tx.Begin(0)
+		for i := range 50_000 {
+			tx.Set(fmt.Appendf(nil, "expired:%d", i), store.StringValue(nil), 10)
+		}
+		tx.Set([]byte("live"), store.StringValue(nil), 11)
+	})
+	s.Update(10, 0, func(*store.Tx) {})
+
+	s.View(store.CommittedTime, 0, func(r *store.Reader) {
+		if e := r.Random(1); e == nil || e.Key() != "live" {
+			t.Error("Random did not find the live key")
+		}
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/security/pki"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // serveFake runs a fake server on l that calls handler to produce each reply. It returns a function
@@ -151,4 +153,29 @@ func TestSubcommandsUseTLS(t *testing.T) {
 			t.Errorf("%q: got %v, want %q", args, err, want)
 		}
 	}
+}
+
+// A frozen process still accepts connections, but never replies.
+func TestSubcommandsGiveUpOnAFrozenNode(t *testing.T) {
+	t.Parallel()
+	testkit.SkipIfShort(t)
+	frozen := listen(t)
+	defer frozen.Close()
+
+	var running sync.WaitGroup
+	for _, args := range [][]string{
+		{"backup", "save", t.TempDir()},
+		{"standby", "fence"},
+		{"standby", "promote"},
+		{"import", "cutover"},
+		{"session", "discover"},
+	} {
+		running.Go(func() {
+			o := runProgram(t, nil, nil, append(args, "--server", frozen.Addr().String())...)
+			if o.code != exitFailed || !strings.Contains(o.stderr, "has not responded") {
+				t.Errorf("%v: exit status %d, %s", args, o.code, o.stderr)
+			}
+		})
+	}
+	running.Wait()
 }

@@ -93,3 +93,42 @@ func readDuring(t testing.TB, c *testkit.Cluster, d time.Duration) []time.Durati
 	wait.Wait()
 	return slices.Concat(latencies...)
 }
+
+// P4: reads succeed while many keys expire at the same instant, whether they are served by the
+// master, forwarded, or served by a forwarding replica for a client that uses tracking.
+func TestReadsSucceedDuringMassExpiry(t *testing.T) {
+	t.Parallel()
+	testkit.SkipIfShort(t)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	master := c.Nodes[c.WaitMaster(harness.Timeout)]
+	replica := harness.OtherNodes(c, master)[0]
+	direct, forwarded, tracking := testkit.MustDial(t, master.Addr()), testkit.MustDial(t, replica.Addr()), testkit.MustDial(t, replica.Addr())
+	tracking.MustDo(t, "CLIENT", "TRACKING", "ON")
+
+	// Time stands still during a script, so all keys get the same expire time.
+	direct.MustDo(t, "SET", "stays", "here")
+	direct.MustDo(t, "EVAL", "for i = 1, 100000 do redis.call('SET', 'wave:' .. i, 'v', 'PX', 1) end", "0")
+
+	reads := [][]string{{"SCAN", "0", "COUNT", "5000"}, {"RANDOMKEY"}, {"DBSIZE"}}
+	var readers sync.WaitGroup
+	for _, client := range []*testkit.Client{direct, forwarded, tracking} {
+		readers.Go(func() {
+			for {
+				replies, err := client.Pipeline(reads...)
+				if err := errors.Join(append(harness.ReplyErrors(replies), err)...); err != nil {
+					t.Error(err)
+					return
+				}
+				seen := append(replies[0].Elems[1].Strings(), string(replies[1].Text))
+				if slices.ContainsFunc(seen, func(key string) bool { return key != "stays" }) {
+					t.Errorf("SCAN and RANDOMKEY returned %d keys, ending with %q", len(seen), seen[len(seen)-1])
+					return
+				}
+				if replies[2].Int() == 1 {
+					return
+				}
+			}
+		})
+	}
+	readers.Wait()
+}

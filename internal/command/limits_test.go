@@ -182,8 +182,7 @@ func names(v resp.Value) []string {
 	return out
 }
 
-// SCAN honors any COUNT. However, a long call ends at an expired key, because it would otherwise
-// have to be repeated for as long as keys keep expiring.
+// SCAN honors any COUNT. However, a long call ends at an expired key.
 func TestLongScanEndsAtExpiredKey(t *testing.T) {
 	const keys = 25_000
 	m := newMemory(t, 2)

@@ -101,7 +101,7 @@ func (h *handshake) Write(p []byte) (int, error) {
 // setDeadline gives the client the rest of handshakeTimeout for the next read or write.
 func (h *handshake) setDeadline() {
 	if !h.ended {
-		_ = h.SetDeadline(clock.Deadline(handshakeTimeout - h.Stalled())) // fails only if closed
+		_ = h.SetDeadline(clock.Deadline(handshakeTimeout - h.Stalled(clock.Mono()))) // fails only if closed
 	}
 }
 
@@ -179,9 +179,10 @@ func (l *TLS) enter(conn net.Conn) *handshake {
 	if w, err := newWire(conn); err == nil {
 		conn = w
 	}
-	h := &handshake{QueuedConn: l.pool.queue.Wrap(conn), listener: l}
 
 	for {
+		// Wrap starts the client's time, which must not include the wait for a slot.
+		h := &handshake{QueuedConn: l.pool.queue.Wrap(conn), listener: l}
 		wait := l.pool.tryAdd(h)
 		if wait == 0 {
 			return h
@@ -216,9 +217,10 @@ func (p *Handshakes) tryAdd(next *handshake) (wait time.Duration) {
 		return backlogPause
 	}
 
+	now := clock.Mono()
 	wait = handshakeGrace
 	for i, h := range p.mu.pending {
-		left := handshakeGrace - h.Stalled()
+		left := handshakeGrace - h.Stalled(now)
 		if left <= 0 {
 			_ = h.Close() // unblocks the handshake goroutine
 			p.mu.pending = append(slices.Delete(p.mu.pending, i, i+1), next)

@@ -8,9 +8,13 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/security/certs"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
 
@@ -179,4 +183,69 @@ func TestWireBuffersForASlowClient(t *testing.T) {
 	if err := <-flushed; err != nil || w.Held() {
 		t.Errorf("after Flush: %v, held %t", err, w.Held())
 	}
+}
+
+// P8: the server's own delay neither times out nor evicts a handshake, even if the pool is full.
+func TestSlowServerServesEveryWaitingClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca := authority.New(t)
+		pair, err := tls.X509KeyPair(ca.Issue(t, authority.CertSpec{Names: []string{"127.0.0.1"}}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		slow := &tls.Config{MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true}
+		slow.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+			clock.Sleep(t.Context(), 2*handshakeTimeout)
+			return &pair, nil
+		}
+
+		pool := NewHandshakes(4)
+		pool.queue = certs.NewHandshakeQueue(1)
+		inner := NewInProcess()
+		l := NewTLS(inner, func() *tls.Config { return slow }, pool, slog.New(slog.DiscardHandler))
+		defer l.Close()
+		go func() {
+			for {
+				if _, err := l.Accept(); err != nil {
+					return
+				}
+			}
+		}()
+
+		var clients sync.WaitGroup
+		config := ca.Client(t)
+		for i := range 3 * pool.limit {
+			clients.Go(func() {
+				near, far := net.Pipe()
+				inner.Pass(far)
+				if err := tls.Client(near, config).HandshakeContext(t.Context()); err != nil {
+					t.Errorf("client %d: %v", i, err)
+				}
+			})
+		}
+		clients.Wait()
+	})
+}
+
+// P7: a client cannot extend its time limit by sending its handshake a byte at a time.
+func TestSlowClientTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		inner := NewInProcess()
+		config := func() *tls.Config { return &tls.Config{MinVersion: tls.VersionTLS13} }
+		l := NewTLS(inner, config, NewHandshakes(1), slog.New(slog.DiscardHandler))
+		defer l.Close()
+		go func() { _, _ = l.Accept() }()
+
+		near, far := net.Pipe()
+		inner.Pass(far)
+		started := time.Now()
+		_, err := near.Write([]byte{22, 3, 1, 1, 0}) // the header of a 256-byte record
+		for err == nil && time.Since(started) < 2*handshakeTimeout {
+			clock.Sleep(t.Context(), time.Second)
+			_, err = near.Write([]byte{0})
+		}
+		if took := time.Since(started); took < handshakeTimeout || took > handshakeTimeout+time.Second {
+			t.Errorf("got %v after %v, want a closed connection after %v", err, took, handshakeTimeout)
+		}
+	})
 }

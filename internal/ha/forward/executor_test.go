@@ -32,7 +32,8 @@ func TestForwardedReadsSurviveAPanic(t *testing.T) {
 		{command.Request{Exec: &command.Exec{Queue: []command.Call{faulty, faulty}}}, "*2\r\n" + want + want},
 	} {
 		log.Reset()
-		reply, err := f.readOne(t.Context(), &c.request)
+		reads := reader{Executor: f}
+		reply, err := reads.execute(&c.request)
 		if got := string(reply.Append(nil, 2)); err != nil || got != c.want {
 			t.Errorf("got %q, %v, want %q", got, err, c.want)
 		}

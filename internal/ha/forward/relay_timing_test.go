@@ -1,7 +1,9 @@
 package forward
 
 import (
+	"context"
 	"errors"
+	"net"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -128,5 +131,69 @@ func TestNewMasterExecutesPendingCommands(t *testing.T) {
 		if len(r.here) != 1 {
 			t.Errorf("executed %v locally", r.here)
 		}
+	})
+}
+
+// P8: the commands that wait for a new master share one connection attempt.
+func TestWaitingCommandsDialOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRelayRig(t)
+		var dials atomic.Int64
+		dial := r.cfg.Dial
+		r.cfg.Dial = func(ctx context.Context, id string) (net.Conn, error) {
+			dials.Add(1)
+			clock.Sleep(ctx, time.Millisecond)
+			return dial(ctx, id)
+		}
+		r.SetRoute(ToMaster)
+
+		batches := make([]*command.Batch, 100)
+		for i := range batches {
+			batches[i] = r.submit("a")
+		}
+		for _, b := range batches {
+			r.want(b, command.Replied)
+		}
+		if n := dials.Load(); n != 1 {
+			t.Errorf("%d dials, want 1", n)
+		}
+	})
+}
+
+// The time that commands spend in the Relay's own queue does not put them in doubt. Those whose
+// clients have left in the meantime are not sent.
+func TestBacklogDoesNotBreakTheConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRelayRig(t)
+		r.SetRoute(ToMaster)
+		r.want(r.submit("connect"), command.Replied)
+
+		// The master takes most of the timeout for each window of requests.
+		master := r.nodes["n2"]
+		master.set(command.Pending)
+		set := call(t, "set", "a", "v")
+		batches := make([]*command.Batch, 2*maxOpen+10)
+		for i := range batches {
+			batches[i] = command.NewBatch()
+			batches[i].Requests = []command.Request{{Call: set}}
+			r.Submit(batches[i])
+		}
+		left := r.setBatch("left")
+		left.Abandoned = func() bool { return true }
+		r.Submit(left)
+
+		for range 3 {
+			clock.Sleep(t.Context(), responseTimeout*3/4)
+			master.mu.Lock()
+			for _, b := range master.pending {
+				b.Complete(0, command.Replied, resp.OK)
+			}
+			master.pending = nil
+			master.mu.Unlock()
+		}
+		for _, b := range batches {
+			r.want(b, command.Replied)
+		}
+		r.want(left, command.InDoubt)
 	})
 }

@@ -120,16 +120,20 @@ type QueuedConn struct {
 
 	stall struct {
 		sync.Mutex
-		total  time.Duration // duration of the completed reads and writes
-		active bool          // a read or write is in progress
-		since  time.Duration // clock.Mono when it began
+		total  time.Duration // duration of the earlier waits
+		active bool          // the handshake is waiting for the client
+		since  time.Duration // clock.Mono when that wait began
 	}
 }
 
 // Wrap returns the connection to pass to tls.Server. The caller must call EndHandshake or Close
 // when the handshake has ended. A client that has disconnected is detected only if conn is a
 // socket, or leads to one through NetConn methods.
-func (q *HandshakeQueue) Wrap(conn net.Conn) *QueuedConn { return &QueuedConn{Conn: conn, queue: q} }
+func (q *HandshakeQueue) Wrap(conn net.Conn) *QueuedConn {
+	c := &QueuedConn{Conn: conn, queue: q}
+	c.beginStall() // the client speaks first
+	return c
+}
 
 // Read implements net.Conn. It fails if the client disconnects before the handshake's first turn.
 func (c *QueuedConn) Read(p []byte) (int, error) {
@@ -170,18 +174,24 @@ func (c *QueuedConn) Write(p []byte) (int, error) {
 // awaitClient performs a read or write, which the client can delay at will.
 func (c *QueuedConn) awaitClient(transfer func([]byte) (int, error), p []byte) (int, error) {
 	c.endTurn()
+	c.beginStall()
+	defer c.endStall()
+	return transfer(p)
+}
 
+func (c *QueuedConn) beginStall() {
 	c.stall.Lock()
-	c.stall.active, c.stall.since = true, clock.Mono()
-	c.stall.Unlock()
+	defer c.stall.Unlock()
+	if !c.stall.active {
+		c.stall.active, c.stall.since = true, clock.Mono()
+	}
+}
 
-	n, err := transfer(p)
-
+func (c *QueuedConn) endStall() {
 	c.stall.Lock()
+	defer c.stall.Unlock()
 	c.stall.active = false
 	c.stall.total += clock.Mono() - c.stall.since
-	c.stall.Unlock()
-	return n, err
 }
 
 func (c *QueuedConn) awaitFirstTurn() error {
@@ -225,14 +235,14 @@ func (c *QueuedConn) endTurn() {
 	}
 }
 
-// Stalled returns how long the handshake has waited for the client in total, which excludes the
-// time spent in the queue. It is safe for concurrent use.
-func (c *QueuedConn) Stalled() time.Duration {
+// Stalled returns how long the handshake has waited for the client in total by now, a clock.Mono
+// time. It excludes the time spent in the queue. It is safe for concurrent use.
+func (c *QueuedConn) Stalled(now time.Duration) time.Duration {
 	c.stall.Lock()
 	defer c.stall.Unlock()
 
 	if c.stall.active {
-		return c.stall.total + clock.Mono() - c.stall.since
+		return c.stall.total + now - c.stall.since
 	}
 	return c.stall.total
 }

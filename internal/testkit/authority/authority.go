@@ -3,9 +3,11 @@ package authority
 
 import (
 	"cmp"
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -33,6 +35,7 @@ type CertSpec struct {
 	CommonName string   // "" for a unique one
 	Usages     []x509.ExtKeyUsage
 	Validity   time.Duration
+	RSA        bool // use an RSA-2048 key instead of P-256
 }
 
 // New creates a self-signed certificate authority.
@@ -49,7 +52,11 @@ func New(tb testing.TB) *Authority {
 // Issue returns a new certificate and its private key, both PEM-encoded.
 func (a *Authority) Issue(tb testing.TB, w CertSpec) (cert, key []byte) {
 	tb.Helper()
-	private := newKey(tb)
+	var private crypto.Signer = newKey(tb)
+	if w.RSA {
+		private = newRSAKey(tb)
+	}
+
 	t := template(tb, "test", w.Validity)
 	t.Subject.CommonName = cmp.Or(w.CommonName, t.Subject.CommonName)
 	t.KeyUsage = x509.KeyUsageDigitalSignature
@@ -70,7 +77,7 @@ func (a *Authority) Issue(tb testing.TB, w CertSpec) (cert, key []byte) {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return encode("CERTIFICATE", sign(tb, t, a.Cert, &private.PublicKey, a.key).Raw), encode("PRIVATE KEY", der)
+	return encode("CERTIFICATE", sign(tb, t, a.Cert, private.Public(), a.key).Raw), encode("PRIVATE KEY", der)
 }
 
 // Names of the files created by Write.
@@ -122,6 +129,15 @@ func newKey(tb testing.TB) *ecdsa.PrivateKey {
 	return key
 }
 
+func newRSAKey(tb testing.TB) *rsa.PrivateKey {
+	tb.Helper()
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return key
+}
+
 func template(tb testing.TB, name string, validity time.Duration) *x509.Certificate {
 	tb.Helper()
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
@@ -138,7 +154,7 @@ func template(tb testing.TB, name string, validity time.Duration) *x509.Certific
 	}
 }
 
-func sign(tb testing.TB, t, by *x509.Certificate, key *ecdsa.PublicKey, signer *ecdsa.PrivateKey) *x509.Certificate {
+func sign(tb testing.TB, t, by *x509.Certificate, key crypto.PublicKey, signer *ecdsa.PrivateKey) *x509.Certificate {
 	tb.Helper()
 	der, err := x509.CreateCertificate(rand.Reader, t, by, key, signer)
 	if err != nil {
