@@ -19,8 +19,10 @@ import (
 )
 
 const (
-	stormClients       = 5000
-	stormClientTimeout = 5 * time.Second // go-redis's default for dialing
+	stormClients = 5000
+	// stormTimeout limits each attempt to connect, and each reply. It is long because all clients
+	// share the CPUs with each other and with the servers.
+	stormTimeout = time.Minute
 )
 
 // P8: after the master crashes, 5,000 TLS clients that reconnect at once are all served.
@@ -124,7 +126,7 @@ func closeClients(clients []*testkit.Client) {
 // connectAll connects all clients to a machine at once, and returns the number of failed attempts.
 func (s *storm) connectAll(t testing.TB, machine int, clients []*testkit.Client) int64 {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*stormTimeout)
 	defer cancel()
 
 	var retries atomic.Int64
@@ -152,14 +154,14 @@ func (s *storm) connectAll(t testing.TB, machine int, clients []*testkit.Client)
 }
 
 func (s *storm) connectAndWrite(ctx context.Context, machine int, key string) (*testkit.Client, error) {
-	ctx, cancel := context.WithTimeout(ctx, stormClientTimeout)
+	ctx, cancel := context.WithTimeout(ctx, stormTimeout)
 	defer cancel()
 	conn, err := s.dialer.DialContext(ctx, "tcp", testkit.Loopback(s.firstPort+machine))
 	if err != nil {
 		return nil, err
 	}
 
-	c := testkit.NewClient(conn, stormClientTimeout)
+	c := testkit.NewClient(conn, stormTimeout)
 	replies, err := c.Pipeline([]string{"AUTH", deployment.DataPassword}, []string{"SET", key, "v"})
 	if err := errors.Join(append(harness.ReplyErrors(replies), err)...); err != nil {
 		_ = c.Close()

@@ -13,12 +13,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
-const (
-	// oldestEvery is how often the oldest new handshake is served instead of the newest.
-	oldestEvery = 8
-	// hangUpInterval is how often a queued handshake checks whether its client has disconnected.
-	hangUpInterval = 100 * time.Millisecond
-)
+// oldestEvery is how often the oldest new handshake is served instead of the newest.
+const oldestEvery = 8
 
 var errHungUp = errors.New("connection closed before the server could answer its TLS handshake")
 
@@ -36,7 +32,7 @@ type HandshakeQueue struct {
 		// Each waiting handshake has a channel, which is closed to give it a turn. Both lists are
 		// in arrival order.
 		started, fresh []chan struct{}
-		served         int // number of handshakes taken from fresh
+		served         int // counts first turns, to choose between the oldest and the newest
 	}
 }
 
@@ -72,18 +68,14 @@ func (q *HandshakeQueue) request(started bool) chan struct{} {
 	return turn
 }
 
-// withdraw cancels a request for a first turn. If the turn was already granted, it is passed on.
-func (q *HandshakeQueue) withdraw(turn chan struct{}) {
+// decline passes on a first turn without counting it, so the next handshake comes from the same end
+// of the queue. Each turn of the oldest thus clears out a whole run of clients that have timed out.
+func (q *HandshakeQueue) decline() {
 	q.mu.Lock()
-	i := slices.Index(q.mu.fresh, turn)
-	if i >= 0 {
-		q.mu.fresh = slices.Delete(q.mu.fresh, i, i+1)
-	}
+	q.mu.served--
 	q.mu.Unlock()
 
-	if i < 0 {
-		q.release()
-	}
+	q.release()
 }
 
 // release passes the caller's turn to the next handshake.
@@ -146,12 +138,13 @@ func (c *QueuedConn) Read(p []byte) (int, error) {
 		return n, err
 	}
 
+	<-c.queue.request(c.started)
+
 	// A client may send its last handshake message and a command and then disconnect, so only the
 	// first turn depends on the client's presence.
-	if c.started {
-		<-c.queue.request(true)
-	} else if err := c.awaitFirstTurn(); err != nil {
-		return 0, err
+	if !c.started && hungUp(c.Conn) {
+		c.queue.decline()
+		return 0, errHungUp
 	}
 	c.started = true
 	c.hasTurn.Store(true)
@@ -194,39 +187,16 @@ func (c *QueuedConn) endStall() {
 	c.stall.total += clock.Mono() - c.stall.since
 }
 
-func (c *QueuedConn) awaitFirstTurn() error {
-	poll := time.NewTicker(hangUpInterval)
-	defer poll.Stop()
-
-	socket := socketOf(c.Conn)
-	turn, granted := c.queue.request(false), false
-	for {
-		if c.ended.Load() || socket != nil && socket.HungUp() {
-			c.queue.withdraw(turn)
-			return errHungUp
-		}
-		if granted {
-			return nil
-		}
-
-		select {
-		case <-turn:
-			granted = true
-		case <-poll.C:
-		}
-	}
-}
-
-// socketOf returns the socket underneath conn, or nil if there is none.
-func socketOf(conn net.Conn) *rawio.Socket {
+// hungUp reports whether either side has closed the socket underneath conn.
+func hungUp(conn net.Conn) bool {
 	switch conn := conn.(type) {
 	case syscall.Conn:
-		socket, _ := rawio.NewSocket(conn) // nil on error
-		return socket
+		socket, err := rawio.NewSocket(conn)
+		return err != nil || socket.HungUp()
 	case interface{ NetConn() net.Conn }:
-		return socketOf(conn.NetConn())
+		return hungUp(conn.NetConn())
 	}
-	return nil
+	return false
 }
 
 func (c *QueuedConn) endTurn() {

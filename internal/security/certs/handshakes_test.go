@@ -43,8 +43,8 @@ func TestHandshakesTakeTurns(t *testing.T) {
 	})
 }
 
-// A handshake whose client disconnects leaves the queue without having had a turn.
-func TestDisconnectedClientLeavesTheQueue(t *testing.T) {
+// A handshake whose client disconnects while it is queued does no work.
+func TestDisconnectedClientGetsNoTurn(t *testing.T) {
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -62,18 +62,19 @@ func TestDisconnectedClientLeavesTheQueue(t *testing.T) {
 		_, err := q.Wrap(server).Read(make([]byte, 1))
 		result <- err
 	}()
-	awaitBacklog := func(want int) {
-		testkit.Eventually(t, time.Minute, "the backlog changes", func() error {
-			return testkit.Check(q.Backlog() == want, "backlog is not %d", want)
-		})
-	}
-
 	if err := client.SendBytes([]byte{0}); err != nil {
 		t.Fatal(err)
 	}
-	awaitBacklog(1)
+	testkit.Eventually(t, time.Minute, "the handshake is queued", func() error {
+		return testkit.Check(q.Backlog() == 1, "the queue is empty")
+	})
+
 	_ = client.Close()
-	awaitBacklog(0)
+	testkit.Eventually(t, time.Minute, "the disconnect arrives", func() error {
+		return testkit.Check(hungUp(server), "still connected")
+	})
+
+	q.release()
 	if err := <-result; !errors.Is(err, errHungUp) {
 		t.Errorf("got %v, want %v", err, errHungUp)
 	}
