@@ -135,12 +135,15 @@ func positionOf(id string, r *raft.Raft) int {
 func (c *Compactor) record(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err != nil {
-		c.stats.Failed++
-		c.retryAt = clock.Mono() + snapshotRetry
+	if err == nil {
+		c.stats.Created++
 		return
 	}
-	c.stats.Created++
+
+	c.retryAt = clock.Mono() + snapshotRetry
+	if !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		c.stats.Failed++
+	}
 }
 
 func (c *Compactor) checkSpace() error {
@@ -152,7 +155,8 @@ func (c *Compactor) checkSpace() error {
 
 // MaybeSnapshot starts a snapshot in the background if one is due.
 func (c *Compactor) MaybeSnapshot(r *raft.Raft) {
-	if c.needed(r) && c.tryStart() {
+	// After a restart, there is nothing to snapshot until an entry is known to be committed.
+	if r.CommitIndex() > 0 && c.needed(r) && c.tryStart() {
 		c.snapshotUnless(r, c.checkSpace())
 	}
 }
@@ -282,19 +286,23 @@ func (c *Compactor) snapshot(r *raft.Raft, limit int64, done func(error)) {
 	scarce := c.space.Scarce()
 	c.setTrailing(scarce, limit)
 	c.host.Background(snapshotTimeout, func() error { return r.Snapshot().Error() }, func(err error) {
-		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
-			err = nil
-		}
 		took := clock.Mono() - start
-		if err == nil {
+		c.record(err)
+
+		switch {
+		case errors.Is(err, raft.ErrNothingNewToSnapshot):
+			// No entry has been applied since startup. The log was not compacted, so a snapshot
+			// that is due stays due, but a request to save the current state is satisfied.
+			err = nil
+		case err == nil:
 			c.store.Logs.Snapshotted(grown)
 			c.shortTrail.Store(scarce)
 			c.lastWork.Store(worked)
 			c.host.Log.Info("snapshot created", "took", took, "log_bytes", grown)
-		} else if !errors.Is(err, host.ErrStopped) {
+		case !errors.Is(err, host.ErrStopped):
 			c.host.Log.Warn("snapshot failed", "err", err)
 		}
-		c.record(err)
+
 		if c.observe != nil {
 			c.observe(took, err)
 		}
