@@ -264,7 +264,7 @@ var sentinelDirectives = []Directive{
 	{
 		Name: "master-name", Group: groupSentinel, Default: "mymaster", Common: true,
 		Short: "Master names that Sentinel clients can query.",
-		Long:  "Separate multiple names with commas or spaces. All of them refer to this cluster.",
+		Long:  "Separate multiple names with commas or spaces. All of them refer to this cluster. A node can join only if it has a name in common with the master.",
 		kind:  listKind{"name,…", func(c *Config) string { return strings.Join(c.MasterNames, ",") }, setMasterNames},
 	},
 }

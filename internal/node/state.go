@@ -162,6 +162,7 @@ func bootstrapConfig(cfg *config.Config, discover func(context.Context) (bootstr
 		Together:          needsPeerToBootstrap(cfg),
 		Size:              cfg.ExpectedVoters,
 		ReadReplica:       cfg.ReadReplica,
+		MasterNames:       cfg.MasterNames,
 		Join:              cfg.Join,
 		Secret:            cfg.ClusterSecret,
 		Password:          cfg.NodePassword(),

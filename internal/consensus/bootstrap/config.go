@@ -22,6 +22,9 @@ type Config struct {
 	// is 3 and the minimum 2.
 	Size        int
 	ReadReplica bool // never become a voter; requires Join or Discover
+	// MasterNames are the names by which clients know the cluster. A node joins only a master with
+	// which it has a name in common, so that names can be added or dropped node by node.
+	MasterNames []string
 }
 
 const maxNodes = 32

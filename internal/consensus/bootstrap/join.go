@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -31,6 +32,10 @@ import (
 // expected. The caller should discard the node's data and start it again, so that it rejoins.
 var ErrRejoin = errors.New("this node was removed from its cluster, which now needs another voter")
 
+// ErrMasterName is returned when an empty node stops because the cluster that it was to join has
+// another name. Either it is the wrong cluster, or clients could not use the node's Sentinel port.
+var ErrMasterName = errors.New("cannot join a cluster with a different master-name")
+
 // join asks the nodes at addrs to add this empty node. If that fails, the View shows the given
 // reason for waiting together with the error.
 func (f *Bootstrapper) join(ctx context.Context, addrs []string, wait string) error {
@@ -40,9 +45,15 @@ func (f *Bootstrapper) join(ctx context.Context, addrs []string, wait string) er
 		request[1] = 1
 	}
 	request = peerconn.AppendString(request, f.store.Identity().FormerCluster)
+	var member string
 	if lastNotice != nil {
-		request = peerconn.AppendString(request, lastNotice.member)
+		member = lastNotice.member
 	}
+	request = peerconn.AppendString(request, member)
+	for _, name := range f.cfg.MasterNames {
+		request = peerconn.AppendString(request, name)
+	}
+
 	response, rest, err := f.requestLeader(ctx, addrs, request)
 	if err == nil {
 		err = f.handleJoinResponse(response, &rest)
@@ -52,6 +63,8 @@ func (f *Bootstrapper) join(ctx context.Context, addrs []string, wait string) er
 	}
 	switch {
 	case err == nil:
+	case errors.Is(err, ErrMasterName):
+		return err
 	// The wait message already explains this error.
 	case wait != "" && strings.HasSuffix(err.Error(), (&peerconn.RejectedError{Verdict: peerconn.NoCluster}).Error()):
 		f.setJoining(wait)
@@ -87,6 +100,9 @@ func (f *Bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 			f.foreign.Store(&c.cluster)
 		}
 		return errors.New("the cluster's master does not recognize this node as a member")
+	case respOtherName:
+		return fmt.Errorf(`%w: the cluster is named %q and this node %q; correct "master-name" or the cluster's address`,
+			ErrMasterName, rest.Str(), strings.Join(f.cfg.MasterNames, ","))
 	case respAdded:
 	default:
 		return errors.New("unrecognized response to the join request")

@@ -20,7 +20,7 @@ import (
 
 // Request types.
 const (
-	reqJoin        = 'E' // followed by a joinRequest, whose member field is optional
+	reqJoin        = 'E' // followed by a joinRequest, whose fields from member on are optional
 	reqCheckMember = 'M'
 	reqReachable   = 'S' // checks that the node is reachable
 )
@@ -34,6 +34,7 @@ const (
 	respNotMember = 's'
 	respVacancy   = 'v' // the node is not a member, but the cluster has fewer voters than expected
 	respRejoin    = 'c' // followed by the cluster ID; the former member may ask to rejoin
+	respOtherName = 'n' // followed by one of the master's names, none of which the node has
 )
 
 // joinResponse is the leader's response to a node that it has added.

@@ -45,7 +45,11 @@ func (s *Server) HandleRequest(hello *peerconn.Hello, request []byte) []byte {
 		return rejection(peerconn.ErrMalformed)
 	}
 	if op == reqJoin {
-		return s.handleJoin(ctx, hello, &joinRequest{joins: f.Byte() == 1, formerCluster: f.Str(), member: f.Str()})
+		join := &joinRequest{joins: f.Byte() == 1, formerCluster: f.Str(), member: f.Str()}
+		for f.More() {
+			join.masterNames = append(join.masterNames, f.Str())
+		}
+		return s.handleJoin(ctx, hello, join)
 	}
 	switch _, member := roster.Find(s.roster.Members(), hello.From); {
 	case member:
@@ -61,6 +65,14 @@ type joinRequest struct {
 	formerCluster string // the cluster whose master has recognized the node as a former member
 	// member is the ID of the member that a notice said was expected at the node's address.
 	member string
+	// masterNames is the node's Config.MasterNames. Release 0.1.0 neither sends nor reads it.
+	masterNames []string
+}
+
+// namesDiffer reports whether both lists are known and have no name in common.
+func namesDiffer(a, b []string) bool {
+	shared := slices.ContainsFunc(a, func(name string) bool { return slices.Contains(b, name) })
+	return len(a) > 0 && len(b) > 0 && !shared
 }
 
 // handleJoin adds an empty node that wants to join this cluster or used to be a member of it.
@@ -69,8 +81,11 @@ func (s *Server) handleJoin(ctx context.Context, hello *peerconn.Hello, e *joinR
 		return rejection(errors.New("the node already belongs to a cluster"))
 	}
 	own, former := s.store.ClusterID(), s.formerMember(ctx, hello, e.member)
+	asks := e.joins || e.formerCluster == own
 	switch {
-	case e.joins || e.formerCluster == own:
+	case (asks || former != "") && namesDiffer(s.cfg.MasterNames, e.masterNames):
+		return peerconn.AppendString([]byte{respOtherName}, s.cfg.MasterNames[0])
+	case asks:
 	case former != "":
 		// Have the node persist the cluster ID before its old membership is removed. Otherwise, if
 		// this leader failed after removing the node but before adding it again, the next leader

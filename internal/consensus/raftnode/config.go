@@ -51,6 +51,9 @@ type Config struct {
 	Size     int
 	// ReadReplica keeps this node from being promoted to a voter.
 	ReadReplica bool
+	// MasterNames keeps this node from joining a cluster that has none of these names. It may be
+	// empty, and holds at most 16 names of up to 128 bytes.
+	MasterNames []string
 	// ExpectedVoters returns the number of voters that the leader maintains, or 0 for no limit and
 	// no removals. The state machine must replicate the value. ExpectedVoters may be nil.
 	ExpectedVoters func() int
@@ -237,7 +240,10 @@ func (c *Config) check() error {
 }
 
 func (c *Config) bootstrapConfig() *bootstrap.Config {
-	return &bootstrap.Config{Peers: c.sortedPeers(), Join: c.Join, Discover: c.Discover, Together: c.Together, Size: c.Size, ReadReplica: c.ReadReplica}
+	return &bootstrap.Config{
+		Peers: c.sortedPeers(), Join: c.Join, Discover: c.Discover, Together: c.Together, Size: c.Size,
+		ReadReplica: c.ReadReplica, MasterNames: c.MasterNames,
+	}
 }
 
 func (c *Config) advertisedAddr() string {
