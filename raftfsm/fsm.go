@@ -123,6 +123,7 @@ type FSM struct {
 	applying  atomic.Uint64 // index of the entry being applied, or of the last one applied
 	level     atomic.Uint64 // the cluster's apply level
 	stats     fsmStats
+	meter     loadMeter
 
 	reads struct{ expensive, frozen sync.Mutex } // serialize reads; see View and ViewFrozen
 
@@ -160,6 +161,7 @@ func New(cfg Config) *FSM {
 		time:      newClusterClock(cfg.Clock),
 		decoder:   newEntryDecoder(cfg.Lookup),
 	}
+	f.startPhase(0)
 	f.applier = newApplier(cfg.Store, cfg.Lookup, f.panicked)
 	f.applier.busy.Busy = cfg.Busy
 	if cfg.Called != nil {

@@ -76,6 +76,8 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	if f.halted != nil {
 		return errors.Join(f.halted, r.Close())
 	}
+	defer f.startPhase(0)
+
 	h, built, err := f.load(r)
 	if err = errors.Join(err, r.Close()); err != nil {
 		if built != nil {
@@ -116,9 +118,14 @@ func (f *FSM) load(r io.ReadCloser) (snapshotHeader, *store.Store, error) {
 	if w, ok := r.(raft.ReadCloserWrapper); ok {
 		source = w.WrappedReadCloser()
 	}
+	var size int64
+	if sized, ok := source.(interface{ Size() int64 }); ok {
+		size = sized.Size()
+	}
+
 	file, twoPasses := source.(reopener)
 	twoPasses = twoPasses && f.cfg.Store.Used() > 0
-	h, built, err := f.rebuild(r, twoPasses)
+	h, built, err := f.rebuild(f.metered(r, size), twoPasses)
 	if err != nil {
 		return h, built, err
 	}
@@ -135,7 +142,7 @@ func (f *FSM) load(r io.ReadCloser) (snapshotHeader, *store.Store, error) {
 	defer again.Close()
 	f.cfg.Log.Info("snapshot verified; discarding the current keys before loading it", "index", h.index)
 	f.unload()
-	return f.rebuild(again, false)
+	return f.rebuild(f.metered(again, size), false)
 }
 
 const (

@@ -158,8 +158,8 @@ func (i *Instance) VerifyMaster(ctx context.Context) error { return i.node.statu
 // serving clients. It blocks for up to a second per peer.
 func (i *Instance) AwaitsPeers(ctx context.Context) bool {
 	v := i.node.raft.View()
-	if v.Quorum {
-		return false
+	if v.Quorum || v.Starting() {
+		return false // a node that is loading its snapshot has not looked for a quorum yet
 	}
 
 	addrs := i.node.peerAddrs()

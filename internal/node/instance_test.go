@@ -85,10 +85,7 @@ func TestRejectedNodeDoesNotAwaitPeers(t *testing.T) {
 	t.Parallel()
 	running := single(t, "cluster-secret", "right")
 
-	port := testkit.Ports(t)
-	m := &member{tb: t, cfg: *conf(t, "n2", port, "cluster-secret", "wrong",
-		"raft-announce", testkit.Loopback(port+2), "join", testkit.Loopback(running.cfg.RaftPort))}
-	m.start()
+	m := running.startJoiner("cluster-secret", "wrong")
 	i := &Instance{node: m.node}
 	if i.AwaitsPeers(t.Context()) {
 		t.Error("the node is waiting for a peer that is running")

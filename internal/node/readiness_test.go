@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"io"
 	"strings"
 	"sync"
 	"testing"
@@ -10,12 +11,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/bootstrap"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// stalledFSM applies no entries until resumed is closed.
+// stalledFSM applies no entries, and reads only half of a snapshot, until resumed is closed.
 type stalledFSM struct {
 	raft.FSM
 	resumed chan struct{}
@@ -24,6 +26,30 @@ type stalledFSM struct {
 func (f stalledFSM) Apply(l *raft.Log) any {
 	<-f.resumed
 	return f.FSM.Apply(l)
+}
+
+func (f stalledFSM) Restore(r io.ReadCloser) error {
+	file := r.(raft.ReadCloserWrapper).WrappedReadCloser().(snapshotFile)
+	return f.FSM.Restore(stalledSnapshot{file, &io.LimitedReader{R: file, N: (file.Size() + 1) / 2}, f.resumed})
+}
+
+type snapshotFile interface {
+	io.ReadCloser
+	Size() int64
+}
+
+type stalledSnapshot struct {
+	snapshotFile
+	firstHalf *io.LimitedReader
+	resumed   chan struct{}
+}
+
+func (s stalledSnapshot) Read(p []byte) (int, error) {
+	if s.firstHalf.N > 0 {
+		return s.firstHalf.Read(p)
+	}
+	<-s.resumed
+	return s.snapshotFile.Read(p)
 }
 
 // restartStalled restarts the node with a state machine that blocks until resume is called.
@@ -88,18 +114,71 @@ func TestReplayingReplicaIsNotASuccessor(t *testing.T) {
 	master.waitReplicaState(replaying, "online")
 }
 
+// startJoiner starts an empty node, n2, that asks to join m.
+func (m *member) startJoiner(directives ...string) *member {
+	m.tb.Helper()
+	port := testkit.Ports(m.tb)
+	directives = append(directives, "raft-announce", testkit.Loopback(port+2), "join", testkit.Loopback(m.cfg.RaftPort))
+	joiner := &member{tb: m.tb, cfg: *conf(m.tb, "n2", port, directives...)}
+	joiner.start()
+	return joiner
+}
+
 // A node that joins is not ready while it is a learner.
 func TestJoiningNodeIsReadyOnceItVotes(t *testing.T) {
 	t.Parallel()
 	master := single(t, "cluster-secret", "s")
 
-	port := testkit.Ports(t)
-	m := &member{tb: t, cfg: *conf(t, "n2", port, "cluster-secret", "s",
-		"raft-announce", testkit.Loopback(port+2), "join", testkit.Loopback(master.cfg.RaftPort))}
-	m.start()
+	m := master.startJoiner("cluster-secret", "s")
 
 	testkit.Eventually(t, soon, "n2 is ready", func() error { return m.node.status.Ready(t.Context()) })
 	if got := master.node.raft.Membership().Voters(); got != 2 {
 		t.Errorf("n2 is ready, but the cluster has %d voters", got)
 	}
+}
+
+func TestJoiningNodeNeedsAMasterNameInCommon(t *testing.T) {
+	t.Parallel()
+	master := single(t, "cluster-secret", "s", "master-name", "production")
+	master.dial().MustDo(t, "SET", "k", "v")
+
+	err := master.startJoiner("cluster-secret", "s", "master-name", "staging").wait(soon)
+	if !errors.Is(err, bootstrap.ErrMasterName) {
+		t.Errorf("the node exited with %v", err)
+	}
+	if got := master.node.raft.View().Members; len(got) != 1 {
+		t.Errorf("the members are %v", got)
+	}
+
+	master.startJoiner("cluster-secret", "s", "master-name", "sessions,production").waitValue("k", "v")
+}
+
+// Every node reports the progress of a node that is loading its snapshot.
+func TestLoadingIsReportedWithProgress(t *testing.T) {
+	t.Parallel()
+	all := trio(t, nil)
+	replicas := others(all, waitMaster(t, all...))
+	m := replicas[0]
+	m.dial().MustDo(t, "SAVE")
+	resume := m.restartStalled()
+
+	for _, reporter := range all {
+		testkit.Eventually(t, soon, reporter.cfg.NodeID+" reports the progress", func() error {
+			advice := reporter.node.status.Cluster(t.Context()).Verdict.Advice
+			return testkit.Check(strings.HasPrefix(advice, m.cfg.NodeID+" is loading its snapshot (50% of"), "got %q", advice)
+		})
+	}
+	if info := m.info(); !strings.HasPrefix(info["loading_loaded_perc"], "50.") || info["loading_total_bytes"] == "0" {
+		t.Errorf("INFO shows %v", info)
+	}
+
+	replicas[1].halt()
+	if (&Instance{node: m.node}).AwaitsPeers(t.Context()) {
+		t.Error("systemd would complete the startup of a node that is loading")
+	}
+
+	resume()
+	testkit.Eventually(t, soon, "loading ends", func() error {
+		return testkit.Check(m.info()["loading_loaded_perc"] == "" && m.node.fsm.LoadProgress().Size == 0, "not yet")
+	})
 }

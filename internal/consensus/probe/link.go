@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
+	"errors"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -17,7 +18,8 @@ import (
 
 // link is the outbound probe connection to a peer. It is redialed whenever it breaks.
 type link struct {
-	conn atomic.Pointer[peerconn.Conn] // nil while disconnected
+	conn     atomic.Pointer[peerconn.Conn] // nil while disconnected
+	starting atomic.Bool                   // the last dial reached the peer, but it had not started Raft
 
 	mu struct {
 		sync.Mutex
@@ -37,6 +39,10 @@ func linkTo(p *roster.Peer) *link { return roster.State[link](p) }
 
 // Linked reports whether the link to p is up.
 func Linked(p *roster.Peer) bool { return linkTo(p).conn.Load() != nil }
+
+// Starting reports whether p is running but cannot answer probes yet, typically because it is
+// loading its snapshot.
+func Starting(p *roster.Peer) bool { return linkTo(p).starting.Load() }
 
 // RequestTerm asks p for its current term. The response, if any, is passed to Events.Term.
 func (s *Prober) RequestTerm(p *roster.Peer, nonce uint64) {
@@ -85,6 +91,8 @@ func (l *link) completePing(nonce uint64) (time.Duration, bool) {
 func (s *Prober) Run(ctx context.Context, p *roster.Peer, on *Events) {
 	for ctx.Err() == nil {
 		c, err := s.net.Dial(ctx, p, peernet.KindProbe)
+		rejected, ok := errors.AsType[*peerconn.RejectedError](err)
+		linkTo(p).starting.Store(ok && rejected.Authenticated && rejected.Verdict == peerconn.NotReady)
 		if err != nil {
 			on.DialFailed(ctx, p, err)
 			t := time.NewTimer(s.host.ElectionTimeout / 2)

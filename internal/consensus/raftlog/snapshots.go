@@ -142,6 +142,9 @@ type reader struct {
 	release func() error // idempotent
 }
 
+// Size returns the length of the contents in bytes.
+func (r *reader) Size() int64 { return r.meta.Size }
+
 // Reopen returns a new reader for the same snapshot. The caller must close it.
 func (r *reader) Reopen() (io.ReadCloser, error) { return r.store.Peek(r.meta) }
 

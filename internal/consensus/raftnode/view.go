@@ -81,7 +81,18 @@ type PeerView struct {
 	Applied uint64        // the peer's applied index
 	Busy    bool          // the peer was running a long request at its last ping
 	Acked   uint64        // last index that the peer acknowledged; 0 if this node is not the leader
+
+	Starting bool // the peer is running, but does not answer pings because Raft has not started
 }
+
+// Starting reports whether this node is a member that has not started Raft although it is waiting
+// for no other node, typically because it is loading its snapshot.
+func (v *View) Starting() bool {
+	return v.Cluster != "" && v.Local.State == stateForming && v.Local.Waiting == ""
+}
+
+// stateForming is LocalView.State until Raft starts.
+const stateForming = "forming"
 
 // Peer returns the peer with the given ID, or nil.
 func (v *View) Peer(id string) *PeerView {
@@ -171,7 +182,7 @@ func (s *views) observe(now time.Duration) *View {
 		Self:    s.host.ID,
 		Cluster: s.node.store.ClusterID(),
 		Process: roster.ProcessID(s.node.net.Instance),
-		Local:   LocalView{State: "forming", Waiting: s.node.bootstrap.Waiting()},
+		Local:   LocalView{State: stateForming, Waiting: s.node.bootstrap.Waiting()},
 	}
 	v.expiry.quorum = s.quorumUntil()
 	v.Quorum, v.Local.Blocked = now < v.expiry.quorum, s.node.delivery.Blocked()
@@ -223,7 +234,7 @@ func (s *views) peers(v *View, now time.Duration) []PeerView {
 			ID: p.ID, Addr: p.AdvertisedAddr(), Voter: slices.Contains(v.Voters, p.ID),
 			Contact: p.InContact(), Linked: probe.Linked(p), Age: now - cmp.Or(sent, s.started), Process: p.Process(),
 			DiskLow: rep.Space >= datadir.SpaceLow, Info: rep.Info, Applied: rep.Applied, Acked: acked,
-			Busy: rep.Busy,
+			Busy: rep.Busy, Starting: probe.Starting(p),
 		})
 	}
 	return list

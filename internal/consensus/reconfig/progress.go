@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/probe"
 	"github.com/holdfast/holdfast/internal/consensus/roster"
 )
 
@@ -41,7 +42,8 @@ func (m *Changer) WatchProgress(r *raft.Raft) {
 		return
 	}
 	for _, p := range m.cfg.Roster.Others() {
-		roster.State[trial](p).sample(term, p.InContact(), keepsUp(m.cfg.Acked(p, term), goal))
+		running := p.InContact() || probe.Starting(p) // loading a snapshot can outlast deadSamples
+		roster.State[trial](p).sample(term, running, p.InContact() && keepsUp(m.cfg.Acked(p, term), goal))
 	}
 }
 

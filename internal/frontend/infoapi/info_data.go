@@ -28,8 +28,12 @@ func (r *report) persistence() {
 	if !st.LastOK {
 		status = "err"
 	}
-	r.line("loading", boolToInt(r.src.Roles.Role().Loading))
+	loading := r.src.Roles.Role().Loading
+	r.line("loading", boolToInt(loading))
 	r.line("async_loading", 0)
+	if loading {
+		r.loading(r.node().Loading)
+	}
 	r.line("rdb_changes_since_last_save", st.Changes)
 	r.line("rdb_bgsave_in_progress", boolToInt(running))
 	r.line("rdb_last_save_time", st.LastUnix)
@@ -45,6 +49,28 @@ func (r *report) persistence() {
 	if ephemeral {
 		r.line("ephemeral", 1)
 	}
+}
+
+// Loading is a node's progress in one phase of loading: reading a snapshot or replaying the log.
+type Loading struct {
+	StartUnix               int64 // in seconds
+	Elapsed                 time.Duration
+	LoadedBytes, TotalBytes int64   // 0 while the log is replayed
+	Fraction                float64 // from 0 to 1
+}
+
+func (r *report) loading(l Loading) {
+	eta := int64(1) // what Redis reports until it has an estimate
+	if l.Fraction > 0 {
+		eta = int64(l.Elapsed.Seconds() * (1 - l.Fraction) / l.Fraction)
+	}
+
+	r.line("loading_start_time", l.StartUnix)
+	r.line("loading_total_bytes", l.TotalBytes)
+	r.line("loading_rdb_used_mem", 0)
+	r.line("loading_loaded_bytes", l.LoadedBytes)
+	r.line("loading_loaded_perc", fmt.Sprintf("%.2f", 100*l.Fraction))
+	r.line("loading_eta_seconds", eta)
 }
 
 func (r *report) stats() {

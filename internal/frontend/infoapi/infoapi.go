@@ -75,6 +75,7 @@ type Info struct {
 	ExpiredFields int64 // hash fields expired since startup
 	Evicted       int64 // keys evicted since startup
 	Memory        MemoryLimits
+	Loading       Loading // zero unless the node is loading
 	Raft          []config.Setting
 	TLS           []config.Setting
 	Extra         []config.Setting // additional fields of the Server section

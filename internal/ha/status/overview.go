@@ -111,6 +111,7 @@ func (c *Cluster) nodeCondition(n *Node) Condition {
 		state   State
 		label   string
 	}{
+		{n.Starting || n.Snapshot != nil, Warning, "Loading"},
 		{!n.Responding, Critical, "Unreachable"},
 		{n.Unchecked, Unknown, "Unknown"},
 		{h.Paused != "", Critical, "Crash loop"},

@@ -44,7 +44,7 @@ type Settings struct {
 // Node is the status of one node. For an unresponsive node it holds the last known values.
 type Node struct {
 	ID         string `json:"id"`
-	Role       string `json:"role"` // Master, Replica, Learner or Down
+	Role       string `json:"role"` // Master, Replica, Learner, Loading or Down
 	Votes      bool   `json:"voter"`
 	Responding bool   `json:"responding"`
 	// SilentMillis is the time since the node last responded or, if it never has, since the
@@ -60,6 +60,11 @@ type Node struct {
 	Unchecked bool `json:"unchecked,omitempty"`
 	// ReadReplica is the node's read-replica directive. A learner without it is still joining.
 	ReadReplica bool `json:"read-replica,omitempty"`
+	// Starting is set if the node is running but does not take part in Raft yet. It does not
+	// respond to pings until it has loaded its snapshot.
+	Starting bool `json:"starting,omitempty"`
+	// Snapshot is nil unless the node has reported that it is loading a snapshot.
+	Snapshot *Progress `json:"loading,omitempty"`
 
 	Health Health `json:"-"` // flattened into the node's JSON object
 }
@@ -125,6 +130,7 @@ const (
 	Master  = "master"
 	Replica = "replica"
 	Learner = "learner" // a non-voting replica
+	Loading = "loading" // see Node.Starting
 	Down    = "down"    // not responding
 )
 

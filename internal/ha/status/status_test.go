@@ -126,6 +126,13 @@ func TestAdviceForEachProblem(t *testing.T) {
 			status.Degraded, "n2 is catching up and is 1234 entries behind. Let it finish before stopping another node.",
 		},
 		{
+			"a node that a quorum needs is starting", 3, func(c *status.Cluster) {
+				markDown(c, 5000, 2, 3)
+				c.Master, c.Quorum, c.Nodes[1].Starting = "", false, true
+			},
+			status.NoService, "NO MASTER: n2 is starting. Wait for loading to finish.",
+		},
+		{
 			"a node joins", 3, func(c *status.Cluster) { c.Nodes[1].Votes = false },
 			status.Degraded, "n2 is joining and is not a voter yet. Let it finish before stopping another node.",
 		},

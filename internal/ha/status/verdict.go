@@ -44,9 +44,11 @@ var checks = []struct {
 	advise  func(c *Cluster) string
 }{
 	{NoService, "no-master", notBootstrapped},
+	{NoService, "node-down", reporterLoading},
 	{NoService, "lost-writes", ifNoMaster(lostWrites)},
 	{NoService, "reverted-disk", ifNoMaster(revertedDisk)},
 	{NoService, "crash-loop", fatalRequest},
+	{NoService, "node-down", quorumLoading},
 	{NoService, "certificate-expired", ifCertExpired(noQuorum)},
 	{NoService, "quorum-lost", noQuorum},
 	{NoService, "slow-disk", slowElection},
@@ -76,6 +78,7 @@ var checks = []struct {
 	{Degraded, voterSection, awaitingRemoval},
 	{Degraded, voterSection, awaitingReplacement},
 	{Degraded, "node-down", unresponsive},
+	{Degraded, "node-down", loading},
 	{Degraded, "node-down", masterUnchecked},
 	{Degraded, "node-down", replicaUnchecked},
 	{Degraded, ShardNeedsRepair, shardProblem(ShardNeedsRepair)},
@@ -141,9 +144,9 @@ func noQuorum(c *Cluster) string {
 	if c.Quorum || up >= needed {
 		return ""
 	}
-	down := c.nodeIDs(func(n *Node) bool { return n.Votes && !n.Responding })
+	down := c.nodeIDs(func(n *Node) bool { return n.Votes && n.stopped() })
 	start := joinNames(down, "and")
-	switch missing := needed - up; {
+	switch missing := needed - (all - len(down)); {
 	case missing == 1:
 		start = joinNames(down, "or")
 	case missing < len(down):
@@ -352,7 +355,7 @@ func unresponsive(c *Cluster) string {
 	var ids []string
 	var longest int64
 	for i := range c.Nodes {
-		if n := &c.Nodes[i]; !n.Responding {
+		if n := &c.Nodes[i]; n.stopped() {
 			ids, longest = append(ids, n.ID), max(longest, n.SilentMillis)
 		}
 	}

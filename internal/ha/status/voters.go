@@ -35,7 +35,7 @@ func awaitingSeat(c *Cluster) string {
 
 // awaitingReplacement reports unresponsive voters if there are spares for all of them.
 func awaitingReplacement(c *Cluster) string {
-	down := c.nodeIDs(func(n *Node) bool { return n.Votes && !n.Responding })
+	down := c.nodeIDs(func(n *Node) bool { return n.Votes && n.stopped() })
 	spares := c.nodeIDs(c.isSpare)
 	if len(down) == 0 || len(spares) < len(down) {
 		return ""
@@ -46,11 +46,11 @@ func awaitingReplacement(c *Cluster) string {
 
 // awaitingRemoval reports unresponsive voters if autopilot is about to remove all of them.
 func awaitingRemoval(c *Cluster) string {
-	all, up, _ := c.voters()
-	if c.Settings.ExpectedVoters == 0 || up < c.Settings.ExpectedVoters || up == all {
+	_, up, _ := c.voters()
+	down := c.nodeIDs(func(n *Node) bool { return n.Votes && n.stopped() })
+	if c.Settings.ExpectedVoters == 0 || up < c.Settings.ExpectedVoters || len(down) == 0 {
 		return ""
 	}
-	down := c.nodeIDs(func(n *Node) bool { return n.Votes && !n.Responding })
 	return fmt.Sprintf("No response from %s. %s, so the master is about to remove unresponsive voters. "+
 		"Let it finish before stopping another node.", joinNames(down, "and"), c.describeVoters())
 }

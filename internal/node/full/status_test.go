@@ -78,7 +78,7 @@ func TestHandlerRequiresMetricsPassword(t *testing.T) {
 	}
 }
 
-// A fenced cluster is alive, but load balancers must not send clients to it.
+// A fenced cluster is alive and ready, but load balancers must not send clients to it.
 func TestHealthEndpointsOfFencedCluster(t *testing.T) {
 	t.Parallel()
 	m := single(t)

@@ -33,10 +33,33 @@ func (m *Monitor) Info() infoapi.Info {
 	if names := m.cfg.SettingsCheck.Mismatched(); len(names) > 0 {
 		info.Extra = append(info.Extra, config.Setting{Name: "settings_differ_between_nodes", Value: strings.Join(names, ",")})
 	}
+	if m.cfg.Roles.Role().Loading {
+		info.Loading = m.loading(&v)
+	}
 	if names := m.cfg.Store.Policies().Names(); len(names) > 0 { // for a standby's preflight check
 		info.Extra = append(info.Extra, config.Setting{Name: "session_policies", Value: strings.Join(names, ",")})
 	}
 	return info
+}
+
+// loading returns the progress through the snapshot or, after that, through the committed entries.
+func (m *Monitor) loading(v *raftnode.View) infoapi.Loading {
+	p := m.cfg.FSM.LoadProgress()
+	l := infoapi.Loading{StartUnix: (m.cfg.Clock.WallMilli() - p.Elapsed.Milliseconds()) / 1000, Elapsed: p.Elapsed}
+	if p.Size > 0 {
+		l.LoadedBytes, l.TotalBytes = p.Read, p.Size
+		l.Fraction = float64(p.Read) / float64(p.Size)
+		return l
+	}
+
+	if applied := m.cfg.FSM.Applied(); applied > p.Index {
+		target := max(applied, m.cfg.Raft.Stats().CommitIndex)
+		for i := range v.Peers {
+			target = max(target, v.Peers[i].Applied)
+		}
+		l.Fraction = float64(applied-p.Index) / float64(target-p.Index)
+	}
+	return l
 }
 
 // storeStats holds the statistics that require the store's lock.

@@ -69,7 +69,7 @@ func queryPeers[T any](ctx context.Context, raft *raftnode.Node, v *raftnode.Vie
 	responses := make([]*T, len(ids))
 	var wg sync.WaitGroup
 	for i, id := range ids {
-		if p := v.Peer(id); p != nil && p.Contact && id != v.Self {
+		if p := v.Peer(id); p != nil && (p.Contact || p.Starting) && id != v.Self {
 			wg.Go(func() { responses[i] = query[T](ctx, raft, id, kind) })
 		}
 	}

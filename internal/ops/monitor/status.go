@@ -230,6 +230,7 @@ func (m *Monitor) Primacy() *status.Primacy {
 func mergeNode(seen, reported status.Node) status.Node {
 	reported.ID, reported.Role, reported.Votes, reported.Responding, reported.SilentMillis = seen.ID, seen.Role, seen.Votes, seen.Responding, seen.SilentMillis
 	reported.Address, reported.Version = seen.Address, seen.Version
+	reported.Starting = seen.Starting
 	return reported
 }
 
@@ -253,8 +254,14 @@ func (m *Monitor) localView(v *raftnode.View) *status.Cluster {
 		node := status.Node{ID: member.ID, Role: status.Replica, Votes: member.Voter, Responding: member.ID == v.Self, Ready: true}
 		if p := v.Peer(member.ID); p != nil {
 			node.Responding, node.SilentMillis, node.Applied, node.Health.Low = p.Contact, p.Age.Milliseconds(), p.Applied, p.DiskLow
+			node.Starting = p.Starting
+		}
+		if member.ID == v.Self {
+			node.Starting = v.Starting()
 		}
 		switch {
+		case node.Starting:
+			node.Role = status.Loading
 		case !node.Responding:
 			node.Role = status.Down
 		case member.ID == v.Leader:
@@ -286,6 +293,9 @@ func (m *Monitor) selfStatus() *response {
 	}
 	s.Node.Health.Reverted = m.cfg.Raft.Lineage().Reverted()
 	s.Node.Health.Conflicts = m.cfg.Raft.Lineage().Conflicts()
+	if p := m.cfg.FSM.LoadProgress(); p.Size > 0 {
+		s.Node.Snapshot = &status.Progress{Loaded: p.Read, Total: p.Size}
+	}
 	if disk.Free > 0 || disk.Low {
 		s.Node.Health.Free = &disk.Free
 	}

@@ -65,7 +65,7 @@ function renderVerdict() {
 }
 
 function roleOf(node) {
-  if (!node.responding) return 'Down';
+  if (!node.responding && !node.starting) return 'Down';
   if (node.role === 'master') return 'Master';
   if (!node.voter) return 'Learner';
   return page.cluster.master ? 'Replica' : 'Voter';
