@@ -14,12 +14,14 @@ import (
 
 // clusterOf returns the status that node a reports. Each character of states describes a node,
 // starting with a: v for a healthy voter, d for one that is down, u for one that has only just
-// stopped responding, b for one that is behind, and n for a non-voter.
+// stopped responding, b for one that is behind, n for a learner that is joining, s for a spare,
+// and r for a read replica.
 func clusterOf(states string) *status.Cluster {
 	c := &status.Cluster{ID: "cluster", ReportedBy: "a", Settings: status.Settings{ExpectedVoters: 3}}
 	for i, state := range states {
 		c.Nodes = append(c.Nodes, status.Node{
-			ID: string('a' + rune(i)), Votes: state != 'n', Responding: state != 'd', Ready: state != 'b', Unchecked: state == 'u',
+			ID: string('a' + rune(i)), Votes: !strings.ContainsRune("nsr", state), ReadReplica: state == 'r',
+			Responding: state != 'd', Ready: !strings.ContainsRune("bn", state), Unchecked: state == 'u',
 		})
 	}
 	return c
@@ -36,6 +38,8 @@ func TestScaleRemovesOnlyNodesThatCanBeSpared(t *testing.T) {
 		{"vdvvv", "de", "b is not healthy"},
 		{"vuvvv", "de", "b is not healthy"},
 		{"vvbvv", "de", "c is not healthy"},
+		{"vvvs", "c", "c"},
+		{"vvvr", "c", "only 2 of 3 voters"},
 		{"vnvvv", "de", "only 2 of 3 voters"},
 	} {
 		ids, err := scaling{3, strings.Split(c.remove, "")}.surplus(clusterOf(c.states))
