@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -101,7 +102,9 @@ func (s *storm) crashMaster(t testing.TB, system *deployment.System) (total, rec
 	clients := make([]*testkit.Client, stormClients)
 	defer closeClients(clients)
 	old := system.WaitHealthy(t)
-	s.connectAll(t, old, clients)
+	for few := range slices.Chunk(clients, 20) { // a storm could cause a failover of its own
+		s.connectAll(t, system, old, few)
+	}
 
 	crashed := time.Now()
 	system.Machines[old].Kill()
@@ -109,7 +112,7 @@ func (s *storm) crashMaster(t testing.TB, system *deployment.System) (total, rec
 	master := system.WaitMaster(t, old)
 
 	announced := time.Now()
-	retries := s.connectAll(t, master, clients)
+	retries := s.connectAll(t, system, master, clients)
 	total, reconnect = time.Since(crashed), time.Since(announced)
 	t.Logf("%s: all clients served %v after the crash and %v after the announcement, with %d retries", system.Name, total, reconnect, retries)
 	return total, reconnect
@@ -123,8 +126,9 @@ func closeClients(clients []*testkit.Client) {
 	}
 }
 
-// connectAll connects all clients to a machine at once, and returns the number of failed attempts.
-func (s *storm) connectAll(t testing.TB, machine int, clients []*testkit.Client) int64 {
+// connectAll connects all clients to the master at once, and returns the number of failed attempts.
+// After a failure, a client asks a Sentinel again, because Redis may fail over under the load.
+func (s *storm) connectAll(t testing.TB, system *deployment.System, master int, clients []*testkit.Client) int64 {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*stormTimeout)
 	defer cancel()
@@ -134,7 +138,7 @@ func (s *storm) connectAll(t testing.TB, machine int, clients []*testkit.Client)
 	errs := make([]error, len(clients))
 	for i := range clients {
 		connecting.Go(func() {
-			for {
+			for machine := master; ; machine = askSentinel(system, machine) {
 				clients[i], errs[i] = s.connectAndWrite(t.Context(), machine, "session:"+strconv.Itoa(i))
 				if errs[i] == nil || ctx.Err() != nil {
 					return
@@ -151,6 +155,18 @@ func (s *storm) connectAll(t testing.TB, machine int, clients []*testkit.Client)
 		t.Fatalf("%d of %d clients were not served after %d retries: %v", len(errs), len(clients), retries.Load(), errs[0])
 	}
 	return retries.Load()
+}
+
+// askSentinel returns the master according to the Sentinel on the given machine, or that machine if
+// the Sentinel names none.
+func askSentinel(system *deployment.System, machine int) int {
+	reply, err := system.Machines[machine].QuerySentinel("get-master-addr-by-name")
+	for i, m := range system.Machines {
+		if err == nil && m.Data == strings.Join(reply.Strings(), ":") {
+			return i
+		}
+	}
+	return machine
 }
 
 func (s *storm) connectAndWrite(ctx context.Context, machine int, key string) (*testkit.Client, error) {
