@@ -121,9 +121,8 @@ func newDatabases(n int) (dbs []database, total *usage) {
 // goroutine with no lock held. OnMiss must be called before the store is shared.
 func (s *Store) OnMiss(fn func(events []Event)) { s.views.onMiss = fn }
 
-// CommittedTime, as the time of a View, stands for the timestamp of the last Update. No later
-// Update uses an earlier time, so a key that such a View hides stays expired, even if it has not
-// been removed yet.
+// CommittedTime makes a View read at the timestamp of the last Update. No later Update uses an
+// earlier time, so a key that such a View hides stays expired, even if it is not removed yet.
 const CommittedTime = math.MinInt64
 
 // View calls fn under the shared lock, passing a Reader for the given time (ms) and database. fn

@@ -45,8 +45,8 @@ const (
 	// writeTimeout is how long the peer may take to read writeChunk bytes.
 	writeTimeout = 5 * time.Second
 	writeChunk   = 4 << 20
-	// responseTimeout limits the wait for a response once the request is sent. It is longer than the
-	// proposal timeout. A request that has been queued for this long is refused instead of sent.
+	// responseTimeout limits the wait for a response once the request is sent. It is longer than
+	// the proposal timeout. A request that was queued for this long is refused instead of sent.
 	responseTimeout = 8 * time.Second
 )
 

@@ -49,7 +49,7 @@ type Client struct {
 
 const (
 	defaultConnectTimeout = 3 * time.Second
-	// defaultTimeout also suits a replication stream, in which Redis sends a PING every ten seconds.
+	// defaultTimeout also suits a replication stream, in which Redis pings every ten seconds.
 	defaultTimeout = time.Minute
 	// slowTimeout replaces Server.Timeout in DoSlow, which pings the server every pingInterval.
 	slowTimeout  = time.Hour
