@@ -34,6 +34,9 @@ type cluster struct {
 	created int       // number of servers so far
 	extra   []string  // directives of the scenario
 
+	image    *revision     // the config file of new hosts; nil if they have none
+	editedAt time.Duration // when a config file was last written, by clock.Mono
+
 	// changing is set while an operation relies on the other members' disks, or on the membership
 	// staying the same. Only one such operation runs at a time, as P1 requires.
 	changing   bool
@@ -52,10 +55,15 @@ type cluster struct {
 // startCluster bootstraps a cluster with the given directives and waits until it is healthy.
 func (w *world) startCluster(name string, directives ...string) *cluster {
 	c := w.newCluster(name, directives...)
+	c.bootstrap()
+	return c
+}
+
+func (c *cluster) bootstrap() {
 	var peers []string
-	for range w.plan.nodes {
+	for range c.plan.nodes {
 		s := c.addServer()
-		s.oldRelease = w.plan.oldRelease
+		s.oldRelease = c.plan.oldRelease
 		peers = append(peers, s.ID+"="+s.addr(raftPort))
 	}
 	for _, s := range c.servers {
@@ -63,12 +71,11 @@ func (w *world) startCluster(name string, directives ...string) *cluster {
 		s.start()
 	}
 	ready := c.healthy
-	if w.shards != nil { // a shard is not healthy until it has joined
+	if c.shards != nil { // a shard is not healthy until it has joined
 		ready = c.complete
 	}
 	c.await("P8", "the cluster to bootstrap", time.Minute, ready)
 	c.startMonitoring()
-	return c
 }
 
 // newCluster returns a cluster without servers.
@@ -103,6 +110,9 @@ func (c *cluster) addServer() *server {
 	s := &server{cluster: c, host: c.kernel.NewHost(netip.AddrFrom4([4]byte{198, 18, c.subnet, byte(c.created)}))}
 	s.Node = verify.Node{ID: fmt.Sprint(c.name, c.created), Data: s.addr(dataPort), Sentinel: s.addr(sentinelPort)}
 	s.disk = c.newDisk(s.ID)
+	if c.image != nil {
+		s.install(*c.image)
+	}
 	c.servers = append(slices.Clip(c.servers), s)
 	return s
 }

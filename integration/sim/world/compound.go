@@ -104,7 +104,6 @@ func interruptElection(f *injection) {
 // leaveBehind cuts a replica off until the master has compacted the entries that it lacks. Its
 // clients stay connected while it installs the snapshot.
 func leaveBehind(f *injection) {
-	const writes = 16 // more than the minimum number of entries that compaction retains
 	m := f.master()
 	if m == nil || len(f.servers) < 2 {
 		return
@@ -113,10 +112,16 @@ func leaveBehind(f *injection) {
 	f.begin("%s", s.ID)
 	defer cut(f.linksBetween(hostsOf(s), hostsOf(f.except(s)...)))()
 	f.hold()
+	f.compactLog()
+}
+
+// compactLog tries to make the master discard all entries that it has now.
+func (c *cluster) compactLog() {
+	const writes = 16 // more than the minimum number of entries that compaction retains
 	for range writes {
-		if !f.fill(2 * int(f.plan.trailingBytes) / writes) {
+		if !c.fill(2 * int(c.plan.trailingBytes) / writes) {
 			return
 		}
 	}
-	_ = f.admin("RAFT", "SNAPSHOT") // one may already be in progress
+	_ = c.admin("RAFT", "SNAPSHOT") // one may already be in progress
 }

@@ -79,6 +79,7 @@ func (s *server) wipe() {
 	s.host.PowerOff()
 	s.crash()
 	s.cluster.must(s.disk.Wipe())
+	s.failure = nil
 	s.listMember()
 }
 

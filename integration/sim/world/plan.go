@@ -19,8 +19,9 @@ type plan struct {
 	scenario  *scenario
 	workloads []verify.Definition
 	faults    []plannedFault // in order of their start times
-	duration  time.Duration  // of the period in which faults start
-	pace      int            // makes faults shorter and more frequent, above all the scenario's
+	drills    []orchestratorDrill
+	duration  time.Duration // of the period in which faults start
+	pace      int           // makes faults shorter and more frequent, above all the scenario's
 
 	think   time.Duration // mean pause between a client's operations
 	network time.Duration // mean one-way latency
@@ -40,6 +41,7 @@ type settings struct {
 	segmentBytes                    int
 	encrypted                       bool
 	autopilot                       bool // expected-voters is set
+	lossy                           bool // reverted disks may lose writes and votes
 	oldRelease                      bool // the nodes start at apply level 1
 	maxMemory                       string
 }
@@ -93,10 +95,18 @@ func newPlan(seed uint64) *plan {
 		preempt:     pick[uint64](r, 0, 8, 64),
 		wrongClocks: r.IntN(6) == 0,
 	}
-	if p.scenario = pick(r, scenarios()...); seed%shardedEvery == 0 {
+
+	p.scenario = pick(r, scenarios()...)
+	switch {
+	case seed%shardedEvery == 0:
 		p.scenario = shardScenario
-	} else if seed%autopilotEvery == 0 {
+	case seed%autopilotEvery == 0:
 		p.scenario = autopilotScenario
+	case seed%orchestratorEvery == 0:
+		p.scenario = orchestratorScenario(r.IntN(2) == 0)
+		if p.nodes <= 3 {
+			p.drills = subset(r, orchestratorDrills, 6)
+		}
 	}
 	if p.scenario.adjust != nil {
 		p.scenario.adjust(p)
@@ -134,13 +144,16 @@ func (p *plan) scheduleFaults(r *rand.Rand) {
 	slices.SortStableFunc(p.faults, func(a, b plannedFault) int { return cmp.Compare(a.at, b.at) })
 }
 
-// steps names the parts of the plan that shrinking can omit: first the workloads, then the faults.
+// steps names the parts of the plan that shrinking can omit: the workloads, faults and drills.
 func (p *plan) steps() (names []string) {
 	for _, w := range p.workloads {
 		names = append(names, "workload "+w.Name)
 	}
 	for _, f := range p.faults {
 		names = append(names, fmt.Sprintf("%s at %.1fs for %.1fs", f.name, f.at.Seconds(), f.duration.Seconds()))
+	}
+	for _, d := range p.drills {
+		names = append(names, "drill "+d.name)
 	}
 	return names
 }
@@ -151,6 +164,7 @@ func (p *plan) omit(steps []int) {
 	omitted := func() bool { next++; return slices.Contains(steps, next) }
 	p.workloads = slices.DeleteFunc(p.workloads, func(verify.Definition) bool { return omitted() })
 	p.faults = slices.DeleteFunc(p.faults, func(plannedFault) bool { return omitted() })
+	p.drills = slices.DeleteFunc(p.drills, func(orchestratorDrill) bool { return omitted() })
 }
 
 func (p *plan) String() string {

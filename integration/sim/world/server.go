@@ -5,11 +5,14 @@ package world
 import (
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/integration/internal/verify"
 	"github.com/holdfast/holdfast/integration/sim/kernel"
@@ -41,6 +44,12 @@ type server struct {
 	disk       *kernel.Disk
 	directives []string // in addition to the cluster's
 	oldRelease bool     // of the installed binary
+	configFile string   // "" until install is called
+	files      revision // the content of configFile
+
+	// While these are set, applying an entry or loading a snapshot does not finish.
+	slowApply, slowRestore bool
+	failure                error // why the node last exited by itself; nil after a wipe
 
 	life   *life // nil while the node is not running
 	holds  int   // the node is kept down while this is positive
@@ -70,6 +79,20 @@ func (s *server) writable() bool {
 	return !s.silent() && s.life.node != nil && s.life.node.State().Writable
 }
 
+// applied returns the node's applied index, or 0 if it is down or paused.
+func (s *server) applied() uint64 {
+	if s.silent() || s.life.node == nil {
+		return 0
+	}
+	return s.life.node.State().Applied
+}
+
+func (s *server) failedWith(cause error) bool { return errors.Is(s.failure, cause) }
+
+func (s *server) checkFailure(cause error) error {
+	return expect(s.failedWith(cause), fmt.Sprint("its last error is ", s.failure))
+}
+
 func (s *server) noteSilence() {
 	if !s.silent() {
 		s.silentSince = clock.Mono()
@@ -79,7 +102,7 @@ func (s *server) noteSilence() {
 // config parses the node's configuration, with any extra directives.
 func (s *server) config(extra ...string) *config.Config {
 	lines := append(s.cluster.directives(), "node-id "+s.ID, "dir "+s.dataDir())
-	c, err := config.Load(config.Sources{Lines: append(append(lines, s.directives...), extra...), ReadFile: os.ReadFile})
+	c, err := config.Load(config.Sources{File: s.configFile, Lines: append(append(lines, s.directives...), extra...), ReadFile: os.ReadFile})
 	s.cluster.must(err)
 	return c
 }
@@ -120,6 +143,7 @@ func (s *server) serve(l *life) error {
 		Directives: s.config(), Metrics: node.Disabled(), Log: s.logger(), Version: "simulated", Clock: s.host.Clock,
 		Tune: func(c *raftnode.Config) {
 			c.Log.SnapshotBytes, c.Log.TrailingBytes, c.Log.SegmentBytes = p.snapshotBytes, p.trailingBytes, p.segmentBytes
+			c.FSM = slowFSM{c.FSM, s}
 		},
 	})
 	if err != nil {
@@ -133,12 +157,35 @@ func (s *server) serve(l *life) error {
 	return n.Close()
 }
 
+// slowFSM stands in for a large dataset, because computation takes no simulated time.
+type slowFSM struct {
+	raft.FSM
+	server *server
+}
+
+func (f slowFSM) Apply(e *raft.Log) any {
+	sleepWhile(&f.server.slowApply)
+	return f.FSM.Apply(e)
+}
+
+func (f slowFSM) Restore(snapshot io.ReadCloser) error {
+	sleepWhile(&f.server.slowRestore)
+	return f.FSM.Restore(snapshot)
+}
+
+func sleepWhile(condition *bool) {
+	for *condition {
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
 // exited handles a process that has ended by itself.
 func (s *server) exited(l *life, err error) {
 	if s.life != l {
 		return
 	}
 	s.kill()
+	s.failure = err
 	s.cluster.record(s.ID, "process exited", fmt.Sprint(": ", err))
 	if err == nil {
 		return
