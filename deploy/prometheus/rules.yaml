@@ -195,6 +195,12 @@ groups:
           runbook: holdfast runbook request-aborted
 
       # Data integrity, clocks and certificates
+      - alert: HoldfastLostWrites
+        expr: max by (job) (holdfast_raft_conflicting_members) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster has lost acknowledged writes. Keep the data directory of the stopped node.
+          runbook: holdfast runbook lost-writes
       - alert: HoldfastDigestMismatch
         expr: max by (job) (holdfast_digest_mismatch) == 1
         labels: {severity: critical}

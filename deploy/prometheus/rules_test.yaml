@@ -47,6 +47,7 @@ tests:
       - {series: 'redis_db_keys{job="holdfast", instance="a", db="db0"}', values: '9000x60 0 6000x59'}
       - {series: 'redis_connected_clients{job="holdfast", instance="b"}', values: '7000x121'}
       - {series: 'redis_max_clients{job="holdfast", instance="b"}', values: '10000x121'}
+      - {series: 'holdfast_raft_conflicting_members{job="holdfast", instance="b"}', values: '0x121'}
       - {series: 'holdfast_digest_mismatch{job="holdfast", instance="b"}', values: '0x121'}
       - {series: 'holdfast_apply_panics_total{job="holdfast", instance="b"}', values: '0x121'}
       - {series: 'holdfast_client_panics_total{job="holdfast", instance="b"}', values: '0x121'}
@@ -117,6 +118,8 @@ tests:
       - {eval_time: 2h, alertname: HoldfastKeysDisappeared, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastTooManyClients, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastTooManyClients, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastLostWrites, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastLostWrites, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastDigestMismatch, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastDigestMismatch, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastCommandPanicked, exp_alerts: []}
@@ -523,6 +526,19 @@ tests:
             exp_annotations:
               summary: "b is close to maxclients and will soon reject connections."
               runbook: holdfast runbook clients-cannot-connect
+
+  - name: A member has a conflicting log.
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_raft_conflicting_members{job="holdfast", instance="b"}', values: '1'}
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: HoldfastLostWrites
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast}
+            exp_annotations:
+              summary: "The cluster has lost acknowledged writes. Keep the data directory of the stopped node."
+              runbook: holdfast runbook lost-writes
 
   - name: A node has a different digest.
     interval: 1m

@@ -148,6 +148,7 @@ func (n *Node) open() (err error) {
 	n.views = newViews(n)
 	n.membership = reconfig.New(reconfig.Config{
 		Host: h, Roster: n.roster, Net: n.net, Confirm: n.confirm.ConfirmedTerm, Acked: transport.Acked, ExpectedVoters: cfg.ExpectedVoters,
+		Conflicts: n.lineage.Conflicts,
 	})
 	n.joins = bootstrap.NewServer(n.bootstrap, n.membership, func() string { return n.View().Leader })
 	n.rotation = rotation.New(rotation.Config{

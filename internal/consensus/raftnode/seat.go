@@ -21,6 +21,10 @@ func (n *Node) CheckSeat() error {
 		return ErrNotVoter // an old configuration may list a former voter with this node's ID
 	}
 
+	if n.lineage.Reverted() {
+		return fmt.Errorf("%w, because its disk was reverted", ErrNotVoter)
+	}
+
 	// An uncommitted promotion can be lost with the leader, so it does not count.
 	configurations := quorum.Configurations()
 	lacksVote := slices.ContainsFunc(configurations, func(c roster.Configuration) bool {

@@ -109,7 +109,7 @@ func (m *Changer) observe(term uint64, members []roster.Member) []observation {
 		caughtUp, missed := roster.State[trial](p).result(term)
 		if report, _ := p.LastReport(); p.InContact() {
 			o.candidate = caughtUp && report.WantsVote
-		} else {
+		} else if !slices.Contains(m.cfg.Conflicts(), member.ID) { // only an operator may discard writes
 			o.missed = missed
 		}
 	}

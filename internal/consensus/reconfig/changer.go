@@ -39,6 +39,8 @@ type Config struct {
 	Acked func(p *roster.Peer, term uint64) uint64
 	// ExpectedVoters returns the applied value of the replicated setting, or 0 if it is not set.
 	ExpectedVoters func() int
+	// Conflicts returns the members that have committed entries that this node lacks.
+	Conflicts func() []string
 }
 
 // Changer changes the cluster's members. Changes run one at a time, on a leader confirmed by a

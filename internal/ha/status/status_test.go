@@ -108,6 +108,11 @@ func TestAdviceForEachProblem(t *testing.T) {
 		},
 		{"memory", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesMemory }, status.NoService, "NEW DATA REJECTED: memory usage is close to memory-limit"},
 		{"maxmemory", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesKeys }, status.NoService, "NEW DATA REJECTED: maxmemory has been reached."},
+		{"reverted disk", 3, func(c *status.Cluster) { c.Nodes[0].Health.Reverted = true }, status.Degraded, "The data on n1 was reverted"},
+		{
+			"lost writes", 3, func(c *status.Cluster) { markDown(c, 42_000, 2); c.Nodes[0].Health.Conflicts = []string{"n2"} },
+			status.Degraded, "LOST WRITES: acknowledged writes on n2 are missing on n1",
+		},
 		{"digests differ", 3, func(c *status.Cluster) { c.Nodes[0].Health.Differs = true }, status.Degraded, "Data has diverged: "},
 		{
 			"one of three down", 3, func(c *status.Cluster) { markDown(c, 42_000, 2) },

@@ -96,6 +96,7 @@ var metrics = []metric{
 	{"holdfast_inline_reads_total", "Read commands executed while this node applied a log entry, without being written to the log.", counter, func(s *sample) float64 { return float64(s.fsm.Reads) }},
 	{"holdfast_apply_panics_total", "Commands that panicked and were rolled back. Any nonzero value indicates a bug.", counter, func(s *sample) float64 { return float64(s.fsm.Panics) }},
 	{"holdfast_request_aborts_total", "Commands, transactions and scripts that exceeded a limit, such as work-limit, and had no effect. Writes are counted on the master, and reads on the node that ran them.", counter, func(s *sample) float64 { return float64(s.cfg.Requests.Aborts()) }},
+	{"holdfast_raft_conflicting_members", "Members whose committed log conflicts with this node's, which means that acknowledged writes were lost.", gauge, func(s *sample) float64 { return float64(len(s.cfg.Raft.Lineage().Conflicts())) }},
 	{"holdfast_digest_checkpoints_total", "Digests (hashes of the data) that this node has computed for consistency checks.", counter, func(s *sample) float64 { return float64(s.digests.Checkpoints) }},
 	{"holdfast_digest_checkpoint_index", "Log index at which this node last computed a digest of its data.", gauge, func(s *sample) float64 { return float64(s.digests.Index) }},
 	{"holdfast_digest_agreed_index", "Log index of the last checkpoint at which this node's digest matched the majority.", gauge, func(s *sample) float64 { return float64(s.digests.Agreed) }},
