@@ -43,6 +43,7 @@ func (l *localState) view(db int, fn func(r *store.Reader)) bool {
 		return true
 	}
 
+	expired = expired[:min(len(expired), store.ExpiredPerRead)]
 	committed := l.wait(func(ctx context.Context) error { return data.Expire(ctx, expired) })
 	if committed {
 		data.ViewCommitted(db, fn)

@@ -50,3 +50,7 @@ type ExpiredKey struct {
 	Key        string
 	ExpireTime int64 // earliest expire time of the key or its fields, in ms of cluster time
 }
+
+// ExpiredPerRead is how many of the expired keys that a read has found it proposes for removal. The
+// read needs only the time of that entry, so the limit lets many readers share one.
+const ExpiredPerRead = 16

@@ -180,6 +180,8 @@ func (e *reader) view(ctx context.Context, db int, fn func(*store.Reader)) error
 		if len(expired) == 0 {
 			return nil
 		}
+
+		expired = expired[:min(len(expired), store.ExpiredPerRead)]
 		if err := e.cfg.Proposer.Expire(ctx, expired); err != nil {
 			return err
 		}
