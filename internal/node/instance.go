@@ -158,8 +158,10 @@ func (i *Instance) VerifyMaster(ctx context.Context) error { return i.node.statu
 // serving clients. It blocks for up to a second per peer.
 func (i *Instance) AwaitsPeers(ctx context.Context) bool {
 	v := i.node.raft.View()
-	if v.Quorum || v.Starting() {
-		return false // a node that is loading its snapshot has not looked for a quorum yet
+	// A node that is loading its snapshot has not looked for a quorum yet. One that is joining can
+	// reach the master, but cannot count a quorum until it has received a configuration.
+	if v.Quorum || v.Starting() || v.Leader != "" {
+		return false
 	}
 
 	addrs := i.node.peerAddrs()

@@ -68,16 +68,25 @@ type lag struct {
 // observe reports whether the node is lagging, and sets a new target once it has reached the
 // previous one. A node that has missed a target lags until it meets one in time or draws level.
 func (l *lag) observe(v *raftnode.View, applied uint64, now time.Duration) bool {
+	var furthest uint64
+	for i := range v.Peers {
+		if p := &v.Peers[i]; p.Contact {
+			furthest = max(furthest, p.Applied)
+		}
+	}
+
+	// A target may have come from a node with a conflicting log, and would then never be reached.
+	if master := v.Peer(v.Leader); master != nil && master.Contact {
+		l.target = min(l.target, furthest)
+	}
+
 	overdue := now-l.since > maxLag
 	if applied < l.target {
 		l.late = l.late || overdue
 		return l.late
 	}
-	for i := range v.Peers {
-		if p := &v.Peers[i]; p.Contact {
-			l.target = max(l.target, p.Applied)
-		}
-	}
+
+	l.target = max(l.target, furthest)
 	l.since, l.late = now, l.late && overdue && applied < l.target
 	return l.late
 }

@@ -60,3 +60,15 @@ func TestLagLastsUntilTheNodeKeepsUp(t *testing.T) {
 		}
 	}
 }
+
+// A peer with a conflicting log can report an index that the cluster has not reached.
+func TestLagIgnoresAPeerThatHasLeft(t *testing.T) {
+	var l lag
+	v := raftnode.View{Leader: "n1", Peers: []raftnode.PeerView{{ID: "n1", Contact: true, Applied: 5}, {Contact: true, Applied: 100}}}
+	l.observe(&v, 5, 0)
+
+	v.Peers[1].Contact = false
+	if l.observe(&v, 5, time.Minute) {
+		t.Error("a node that is level with the master is lagging")
+	}
+}
