@@ -221,12 +221,22 @@ func (o *Options) checkCopy(id *Identity, stored *SecretSet) error {
 	}
 
 	// As with Redis, a password may be changed simply by editing the config files. A new password
-	// therefore indicates a copy only if the node's address has changed too.
-	moved := o.Addr != "" && len(id.Peers) > 1 && !slices.Contains(id.Peers, o.ownPeer())
-	if moved && o.Password != "" && !stored.knows(DeriveSecret(o.Password)) {
+	// therefore indicates a copy only if the addresses have changed too.
+	if o.relocated(id) && o.Password != "" && !stored.knows(DeriveSecret(o.Password)) {
 		return fmt.Errorf("both the node's address and the password from which it derives the cluster secret have changed: %w", ErrUnknownSecret)
 	}
 	return nil
+}
+
+// relocated reports whether the configuration places the node elsewhere than the data directory
+// does. It is false without "peers" or "join", because the address may then change on every start.
+func (o *Options) relocated(id *Identity) bool {
+	stored := func(p Peer) bool { return slices.Contains(id.Peers, p) }
+	if o.listed() {
+		// The stored list is not updated, so it may predate the move of a single node.
+		return len(id.Peers) > 1 && !slices.ContainsFunc(o.Peers, stored)
+	}
+	return o.Join && o.Addr != "" && !stored(o.ownPeer())
 }
 
 func (k *Keyring) activate(r SecretSet) {

@@ -324,17 +324,22 @@ func TestCopyWithAnotherSecretDoesNotStart(t *testing.T) {
 		c.kill("n1")
 
 		for _, tt := range []struct {
-			secret, password, advertise string
-			want                        error
+			secret, password string
+			moved            int // number of peers with a new address
+			want             error
 		}{
 			{secret: "staging", want: datadir.ErrUnknownSecret},
-			{password: "staging", advertise: "staging:1", want: datadir.ErrUnknownSecret},
-			{password: "changed"},
-			{secret: "current", advertise: "moved:1"},
+			{password: "staging", moved: 3, want: datadir.ErrUnknownSecret},
+			{password: "changed", moved: 1},
+			{secret: "current", moved: 3},
 			{secret: "open sesame"},
 		} {
 			m := c.members["n1"]
-			m.cfg.Secret, m.cfg.Password, m.cfg.Advertise = tt.secret, tt.password, tt.advertise
+			m.cfg.Secret, m.cfg.Password, m.cfg.Peers = tt.secret, tt.password, slices.Clone(c.members["n2"].cfg.Peers)
+			for i := range tt.moved {
+				m.cfg.Peers[i].Addr = c.freeAddr()
+			}
+
 			if err := raftnode.Check(m.cfg); !errors.Is(err, tt.want) {
 				t.Errorf("%+v: Check returned %v", tt, err)
 			}
