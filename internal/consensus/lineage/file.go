@@ -29,10 +29,10 @@ type record struct {
 	Format int `json:"format"`
 	// Cluster and JoinIndex identify the membership to which the record belongs. The record is
 	// obsolete once the node has been recovered or has rejoined.
-	Cluster   string            `json:"cluster_id"`
-	JoinIndex uint64            `json:"joined"`
-	History   history           `json:"history"`
-	Conflicts map[string]uint64 `json:"conflicts,omitempty"`
+	Cluster   string              `json:"cluster_id"`
+	JoinIndex uint64              `json:"joined"`
+	History   history             `json:"history"`
+	Conflicts map[string]conflict `json:"conflicts,omitempty"`
 }
 
 func (g *Guard) path() string { return filepath.Join(g.cfg.Dir, datadir.LineageFile) }

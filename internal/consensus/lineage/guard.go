@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -48,10 +49,8 @@ type Guard struct {
 
 	mu struct {
 		sync.Mutex
-		history history
-		// conflicts holds the nodes whose history contradicts this node's, each with its JoinIndex.
-		// A conflict ends when the node has been rebuilt, which changes that index.
-		conflicts map[string]uint64
+		history   history
+		conflicts map[string]conflict // by node ID
 		// reports holds the last report of each peer that is not in conflicts.
 		reports map[string]*Report
 		// lost holds the peers that have seen this node with entries that it no longer has, each
@@ -62,6 +61,15 @@ type Guard struct {
 	}
 }
 
+// conflict describes a node whose history contradicts this node's.
+type conflict struct {
+	// JoinIndex is the node's at the time. Rebuilding the node changes it, which ends the conflict.
+	JoinIndex uint64 `json:"joined"`
+	// Orphaned is set if the node had been removed before the conflict was found, so that its
+	// removal was not a choice of history. Dismiss clears it.
+	Orphaned bool `json:"orphaned,omitempty"`
+}
+
 // Open loads the node's history. It must be called before Raft starts.
 func Open(cfg Config) (*Guard, error) {
 	g := &Guard{
@@ -70,7 +78,7 @@ func Open(cfg Config) (*Guard, error) {
 		saveWanted:   make(chan struct{}, 1),
 		surveyed:     make(chan struct{}),
 	}
-	g.mu.conflicts = map[string]uint64{}
+	g.mu.conflicts = map[string]conflict{}
 	g.mu.reports = map[string]*Report{}
 	g.mu.lost = map[string]uint64{}
 
@@ -118,7 +126,7 @@ func (g *Guard) MayVote(candidate string, last host.Position) error {
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if _, conflict := g.mu.conflicts[candidate]; conflict {
+	if _, known := g.mu.conflicts[candidate]; known {
 		return errConflict
 	}
 
@@ -157,18 +165,19 @@ func (g *Guard) Reverted() bool {
 	return len(g.mu.lost) > 0
 }
 
-// Conflicts returns the sorted IDs of the members whose committed entries contradict this node's.
-// A member is listed until it has been rebuilt or removed, even if either node restarts.
+// Conflicts returns the sorted IDs of the nodes whose committed entries contradict this node's. A
+// node is listed, across restarts, until it is rebuilt, removed or dismissed.
 func (g *Guard) Conflicts() (ids []string) {
 	members := g.cfg.Roster.Members()
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, m := range members {
-		if _, conflict := g.mu.conflicts[m.ID]; conflict {
-			ids = append(ids, m.ID)
+	for id, c := range g.mu.conflicts {
+		if _, member := roster.Find(members, id); member || c.Orphaned {
+			ids = append(ids, id)
 		}
 	}
+	slices.Sort(ids)
 	return ids
 }
 
@@ -243,9 +252,11 @@ func (g *Guard) lastJoinIndex(id string) uint64 {
 
 // recordConflict also discards what the node has reported, because that describes another log.
 func (g *Guard) recordConflict(id string, joinIndex uint64) {
+	removed := g.cfg.Roster.Peer(id) == nil
+
 	g.mu.Lock()
-	_, known := g.mu.conflicts[id]
-	g.mu.conflicts[id] = joinIndex
+	old, known := g.mu.conflicts[id]
+	g.mu.conflicts[id] = conflict{JoinIndex: joinIndex, Orphaned: old.Orphaned || removed && !known}
 	delete(g.mu.reports, id)
 	delete(g.mu.lost, id)
 	g.mu.Unlock()

@@ -16,7 +16,9 @@ type Report struct {
 	JoinIndex     uint64        // see datadir.Identity; changes whenever the node is rebuilt
 	Reverted      bool          // see Guard.Reverted
 
-	leads   bool
+	hasLeader bool
+	// dismiss is the argument of Guard.Dismiss, or "". A response repeats it if it had an effect.
+	dismiss string
 	history history
 
 	// The remaining fields describe the recipient.
@@ -27,18 +29,18 @@ type Report struct {
 	conflictJoinIndex uint64
 }
 
-// A report is encoded as a version, its numbers, its flags (one byte each), its spans and a CRC-32.
+// A report is encoded as a version, dismiss, the numbers, the flags, the spans and a CRC-32.
 
 func (r *Report) numbers() []*uint64 {
 	return []*uint64{&r.Term, &r.Last.Term, &r.Last.Index, &r.Configuration, &r.JoinIndex, &r.stored, &r.conflictJoinIndex}
 }
 
-func (r *Report) flags() []*bool { return []*bool{&r.Reverted, &r.leads, &r.conflict} }
+func (r *Report) flags() []*bool { return []*bool{&r.Reverted, &r.hasLeader, &r.conflict} }
 
 const reportVersion = 1
 
 func (r *Report) encode() []byte {
-	b := []byte{reportVersion}
+	b := peerconn.AppendString([]byte{reportVersion}, r.dismiss)
 	for _, n := range r.numbers() {
 		b = binary.BigEndian.AppendUint64(b, *n)
 	}
@@ -68,7 +70,7 @@ func parseReport(frame []byte) (*Report, error) {
 	f := peerconn.NewDecoder(frame[:end])
 	version := f.Byte()
 
-	r := new(Report)
+	r := &Report{dismiss: f.Str()}
 	for _, n := range r.numbers() {
 		*n = f.Uint64()
 	}

@@ -40,8 +40,8 @@ func (g *Guard) RunSurveys(ctx context.Context, leaderless func(reports map[stri
 		started := g.cfg.Host.Raft() != nil
 		result := g.survey(ctx)
 
-		if result.conflictingLeader != "" && !g.hasLeader() {
-			g.cfg.Host.Fail(fmt.Errorf("conflict with master %s: %w", result.conflictingLeader, ErrLostWrites))
+		if result.outvotedBy != "" && !g.hasLeader() {
+			g.cfg.Host.Fail(fmt.Errorf("conflict with node %s: %w", result.outvotedBy, ErrLostWrites))
 			return
 		}
 		if started && !result.premature {
@@ -84,13 +84,13 @@ func (g *Guard) hasLeader() bool {
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	_, conflict := g.mu.conflicts[string(id)]
-	return id != "" && !conflict
+	_, conflicting := g.mu.conflicts[string(id)]
+	return id != "" && !conflicting
 }
 
 type surveyResult struct {
-	reports           map[string]*Report
-	conflictingLeader string // "" if there is none
+	reports    map[string]*Report
+	outvotedBy string // a conflicting node that leads or has a leader, or ""
 	// premature is set if a peer still considers this node's previous process alive. That peer is
 	// reachable, and will respond in a moment.
 	premature bool
@@ -114,7 +114,7 @@ func (g *Guard) survey(ctx context.Context) surveyResult {
 	reports, errs := make([]*Report, len(peers)), make([]error, len(peers))
 	var exchanges sync.WaitGroup
 	for i, p := range peers {
-		exchanges.Go(func() { reports[i], errs[i] = g.exchange(ctx, p) })
+		exchanges.Go(func() { reports[i], errs[i] = g.exchange(ctx, p, "") })
 	}
 	exchanges.Wait()
 
@@ -122,8 +122,8 @@ func (g *Guard) survey(ctx context.Context) surveyResult {
 		switch err := errs[i]; {
 		case err == nil:
 			result.reports[p.ID] = reports[i]
-		case errors.Is(err, errConflict) && reports[i].leads:
-			result.conflictingLeader = p.ID
+		case errors.Is(err, errConflict) && reports[i].hasLeader:
+			result.outvotedBy = p.ID
 		case rejectedWith(err, peerconn.Duplicate):
 			result.premature = true
 		}
@@ -131,7 +131,7 @@ func (g *Guard) survey(ctx context.Context) surveyResult {
 
 	// The leader may be unknown to this node, or run a release that sends no reports.
 	if rejected != "" && result.reports[rejected] == nil {
-		result.conflictingLeader = rejected
+		result.outvotedBy = rejected
 	}
 	return result
 }
@@ -144,7 +144,7 @@ func rejectedWith(err error, verdict peerconn.Verdict) bool {
 // Compare exchanges reports with p. It returns nil if the two histories agree, or if p runs release
 // 0.1.0, which keeps no history.
 func (g *Guard) Compare(ctx context.Context, p *roster.Peer) error {
-	_, err := g.exchange(ctx, p)
+	_, err := g.exchange(ctx, p, "")
 	// Release 0.1.0 rejects a dialer that it does not know before it looks at the kind.
 	if rejectedWith(err, peerconn.UnknownKind) || rejectedWith(err, peerconn.UnknownNode) {
 		return nil
@@ -152,8 +152,38 @@ func (g *Guard) Compare(ctx context.Context, p *roster.Peer) error {
 	return err
 }
 
+// Dismiss tells all reachable members that the operator has given up the history of a node that is
+// no longer a member. It reports whether any of them was still listing that node in Conflicts.
+func (g *Guard) Dismiss(ctx context.Context, id string) bool {
+	if !peerconn.ValidID(id) {
+		return false
+	}
+
+	found := g.dismiss(id)
+	for _, p := range g.cfg.Roster.CurrentPeers() {
+		if !p.InContact() {
+			continue
+		}
+		if r, err := g.exchange(ctx, p, id); err == nil && r.dismiss == id {
+			found = true
+		}
+	}
+	return found
+}
+
+// dismiss keeps the conflict itself, so that it is not found again when the node restarts.
+func (g *Guard) dismiss(id string) (found bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	c := g.mu.conflicts[id]
+	if c.Orphaned {
+		g.mu.conflicts[id] = conflict{JoinIndex: c.JoinIndex}
+	}
+	return c.Orphaned
+}
+
 // exchange returns p's report, even if the error is errConflict.
-func (g *Guard) exchange(ctx context.Context, p *roster.Peer) (*Report, error) {
+func (g *Guard) exchange(ctx context.Context, p *roster.Peer, dismiss string) (*Report, error) {
 	if err := g.cfg.Host.Hooks.Partitioned(p.ID); err != nil {
 		return nil, err
 	}
@@ -165,7 +195,10 @@ func (g *Guard) exchange(ctx context.Context, p *roster.Peer) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	response, err := conn.Request(ctx, timeout, g.report(p.ID).encode())
+
+	request := g.report(p.ID)
+	request.dismiss = dismiss
+	response, err := conn.Request(ctx, timeout, request.encode())
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +219,11 @@ func (g *Guard) HandleReport(from *peerconn.Hello, request []byte) []byte {
 	}
 
 	_ = g.receive(from.From, r) // the response tells the peer about a conflict
-	return g.report(from.From).encode()
+	response := g.report(from.From)
+	if g.dismiss(r.dismiss) {
+		response.dismiss = r.dismiss
+	}
+	return response.encode()
 }
 
 // report returns this node's report for the given recipient.
@@ -196,8 +233,9 @@ func (g *Guard) report(to string) *Report {
 		Configuration: g.cfg.Roster.Latest().Index,
 		JoinIndex:     g.cfg.Store.Identity().JoinIndex,
 		Reverted:      g.Reverted(),
+		hasLeader:     g.hasLeader(),
 	}
-	r.Term, r.leads = g.cfg.Host.ElectedTerm()
+	r.Term, _ = g.cfg.Host.ElectedTerm()
 	if p := g.cfg.Roster.Peer(to); p != nil {
 		r.stored = p.Stored()
 	}
@@ -205,7 +243,9 @@ func (g *Guard) report(to string) *Report {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	r.history = slices.Clone(g.mu.history)
-	r.conflictJoinIndex, r.conflict = g.mu.conflicts[to]
+	if c, known := g.mu.conflicts[to]; known {
+		r.conflict, r.conflictJoinIndex = true, c.JoinIndex
+	}
 	return r
 }
 

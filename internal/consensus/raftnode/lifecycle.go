@@ -9,7 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/consensus/bootstrap"
 	"github.com/holdfast/holdfast/internal/consensus/host"
+	"github.com/holdfast/holdfast/internal/consensus/lineage"
 )
 
 type lifecycle struct {
@@ -40,7 +42,12 @@ func (n *Node) Run(ctx context.Context) error {
 	if err == nil {
 		close(n.host.RaftStopped)
 	}
-	return errors.Join(n.host.Cause(), err)
+
+	cause := n.host.Cause()
+	if errors.Is(cause, bootstrap.ErrRejoin) && len(n.lineage.Conflicts()) > 0 {
+		cause = lineage.ErrLostWrites // rejoining would discard the data
+	}
+	return errors.Join(cause, err)
 }
 
 func (n *Node) start() {

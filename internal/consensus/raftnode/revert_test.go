@@ -1,6 +1,7 @@
 package raftnode_test
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"slices"
@@ -152,6 +153,32 @@ func TestOutvotedNodeKeepsCommittedEntries(t *testing.T) {
 			})
 		})
 	}
+}
+
+// P1: removing a node before its conflict is known is not a choice of history. The node does not
+// discard its data to fill the vacancy, and the conflict is reported until it is dismissed.
+func TestRemovedWitnessIsStillReported(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c, _ := expectingCluster(t)
+		intact, reverted, behind := c.revertAfterWrite(false)
+		c.kill(intact.id)
+		c.start(reverted.id)
+		c.start(behind.id)
+		c.change("remove", "not a member", func(ctx context.Context, n *raftnode.Node) error { return n.Membership().Remove(ctx, intact.id) })
+		pause(testElection)
+
+		c.start(intact.id).stopsWith(t, lineage.ErrLostWrites)
+		c.kill(intact.id)
+		c.awaitConflicts(intact.id)
+
+		if !c.leader().node.Lineage().Dismiss(t.Context(), intact.id) {
+			t.Error("Dismiss found no conflict")
+		}
+		c.start(intact.id).stopsWith(t, lineage.ErrLostWrites)
+		c.kill(intact.id)
+		c.awaitConflicts()
+	})
 }
 
 func (c *testCluster) awaitConflicts(ids ...string) {

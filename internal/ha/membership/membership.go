@@ -136,6 +136,8 @@ func (m *Manager) remove(ctx context.Context, id string) error {
 
 	switch {
 	case !m.cfg.Roles.Role().Master:
+	case id != v.Self && p == nil && m.cfg.Raft.Lineage().Dismiss(ctx, id):
+		return nil
 	case !dispensable && (id == v.Self || p != nil && p.Voter && p.Contact):
 		return fmt.Errorf("%s is running and would rejoin, because expected-voters is %d; first lower that setting or add another node", id, expected)
 	case id == v.Self:
