@@ -27,6 +27,7 @@ var orchestratorDrills = []orchestratorDrill{
 	{"promotion missed by a voter", (*orchestrator).missPromotion},
 	{"handover during a replay", (*orchestrator).handOverDuringReplay},
 	{"slow snapshot load", (*orchestrator).loadSlowly},
+	{"snapshot without a quorum", (*orchestrator).snapshotWithoutQuorum},
 	{"node of another service joins", (*orchestrator).joinWithOtherName},
 	{"edit completed by a rebuild", (*orchestrator).editWhileDown},
 	{"edit without a restart", (*orchestrator).editWithoutRestart},
@@ -198,6 +199,25 @@ func (o *orchestrator) loadSlowly(a, b, _ *server) {
 		o.Violation("status", fmt.Sprintf("%s is loading its snapshot, but the status is %q", b.ID, st.Verdict.Advice))
 	}
 	b.slowRestore = false
+}
+
+// snapshotWithoutQuorum requests a snapshot from a node that has not applied anything yet.
+func (o *orchestrator) snapshotWithoutQuorum(a, b, c *server) {
+	const logged = "path: snapshot taken"
+	for _, s := range o.servers {
+		s.crash()
+	}
+	before := o.result.Counts[logged]
+
+	a.release()
+	time.Sleep(failoverLimit)
+	_ = a.admin("RAFT", "SNAPSHOT") // only the log matters
+	if o.result.Counts[logged] != before {
+		o.Violation("status", a.ID+" has logged a snapshot that it cannot have taken")
+	}
+
+	b.release()
+	c.release()
 }
 
 // checkNotAdmitted starts a node that must not become a member, and retires it again.
