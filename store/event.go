@@ -51,6 +51,6 @@ type ExpiredKey struct {
 	ExpireTime int64 // earliest expire time of the key or its fields, in ms of cluster time
 }
 
-// ExpiredPerRead is how many of the expired keys that a read has found it proposes for removal. The
-// read needs only the time of that entry, so the limit lets many readers share one.
+// ExpiredPerRead is the maximum number of expired keys that one read proposes for removal. The read
+// needs only the tick's timestamp, and the limit lets many reads share one tick.
 const ExpiredPerRead = 16

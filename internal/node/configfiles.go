@@ -90,7 +90,7 @@ func (n *Node) unappliedSettings() []string {
 	return names
 }
 
-// secretDiffers reports whether this node would restart with another secret than the cluster's.
+// secretDiffers reports whether this node would restart with a secret other than the cluster's.
 func (n *Node) secretDiffers() bool {
 	configured := n.settings.Config().ClusterSecret
 	if check := n.fileCheck.Load(); check != nil && check.secret != "" {

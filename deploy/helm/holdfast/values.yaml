@@ -170,7 +170,7 @@ livenessProbe:
   periodSeconds: 5
   timeoutSeconds: 4
   failureThreshold: 6
-# A ready pod has caught up and votes, so that the next pod may be stopped.
+# A ready pod has caught up and is a voter, so the next pod may be stopped.
 readinessProbe:
   periodSeconds: 2
   timeoutSeconds: 4

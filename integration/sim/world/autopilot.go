@@ -97,9 +97,9 @@ func (s *server) in(members []status.Node) (status.Node, bool) {
 	return status.Node{}, false
 }
 
-// shrink calls change, which must stop the given servers and leave as many nodes too many. It
-// waits until autopilot has removed that number, and retires the servers that it chose. They are
-// others if a fault has made those unreachable for longer.
+// shrink calls change, which must stop the given servers and leave that many surplus nodes. It
+// waits until autopilot has removed that number, and retires the servers that it chose. Autopilot
+// chooses other servers if a fault has made them unreachable for longer.
 func (c *cluster) shrink(change func(), stopped ...*server) {
 	c.surplus = true
 	change()

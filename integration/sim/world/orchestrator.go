@@ -277,7 +277,7 @@ func (o *orchestrator) rebuildFailed() {
 	}
 }
 
-// reportsLostWrites returns nil if the master's status does.
+// reportsLostWrites returns nil if the master's status reports lost writes.
 func (o *orchestrator) reportsLostWrites() error {
 	m := o.master()
 	if m == nil {

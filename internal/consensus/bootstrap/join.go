@@ -32,8 +32,9 @@ import (
 // expected. The caller should discard the node's data and start it again, so that it rejoins.
 var ErrRejoin = errors.New("this node was removed from its cluster, which now needs another voter")
 
-// ErrMasterName is returned when an empty node stops because the cluster that it was to join has
-// another name. Either it is the wrong cluster, or clients could not use the node's Sentinel port.
+// ErrMasterName is returned when an empty node stops because the cluster that it tried to join has
+// a different name. Either it is the wrong cluster, or clients could not use the node's Sentinel
+// port.
 var ErrMasterName = errors.New("cannot join a cluster with a different master-name")
 
 // join asks the nodes at addrs to add this empty node. If that fails, the View shows the given

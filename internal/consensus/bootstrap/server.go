@@ -100,7 +100,7 @@ func (s *Server) handleJoin(ctx context.Context, hello *peerconn.Hello, e *joinR
 		return rejection(err)
 	}
 
-	// A rotation gives the new secret to every member, so the old one must not admit any more.
+	// A rotation gives the new secret to every member, so the old one must not admit new members.
 	checkSecret := func() error {
 		if !hello.AuthenticatedWith(s.store.Secrets.Current().Latest()) {
 			return errors.New("the cluster secret is being replaced: configure the new one on this node")

@@ -63,7 +63,8 @@ type Guard struct {
 
 // conflict describes a node whose history contradicts this node's.
 type conflict struct {
-	// JoinIndex is the node's at the time. Rebuilding the node changes it, which ends the conflict.
+	// JoinIndex is the node's join index when the conflict was found. Rebuilding the node changes
+	// it, which ends the conflict.
 	JoinIndex uint64 `json:"joined"`
 	// Orphaned is set if the node had been removed before the conflict was found, so that its
 	// removal was not a choice of history. Dismiss clears it.

@@ -76,8 +76,8 @@ func (h history) contradicts(other history) bool {
 	})
 }
 
-// excludes reports whether a log that has an entry at p cannot also have one at other, because terms
-// never decrease along a log. The zero position excludes nothing.
+// excludes reports whether a log that has an entry at p cannot also have one at other, because
+// terms never decrease along a log. The zero position excludes nothing.
 func excludes(p, other host.Position) bool {
 	return p.Index <= other.Index && p.Term > other.Term || p.Index >= other.Index && p.Term < other.Term
 }

@@ -13,7 +13,7 @@ import (
 var ErrNotVoter = errors.New("the node is not a voter yet")
 
 // CheckSeat returns nil if this node contributes to the quorum as much as it is meant to: it is a
-// voter, a read replica, or a spare that no seat is waiting for. Otherwise the error wraps
+// voter, a read replica, or a spare while all voters are running. Otherwise the error wraps
 // ErrNotVoter. CheckSeat does not block.
 func (n *Node) CheckSeat() error {
 	quorum := n.roster.Quorum()

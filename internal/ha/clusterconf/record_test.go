@@ -134,7 +134,7 @@ func TestFilesAreAppliedOrReported(t *testing.T) {
 	}
 }
 
-// Outdated members do not get their way while the only current one is being rebuilt.
+// Outdated files are not applied while the only up-to-date member is being rebuilt.
 func TestRemovedMemberCountsUntilItCouldHaveRejoined(t *testing.T) {
 	members := []roster.Member{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
 	recent := recentMembers{}

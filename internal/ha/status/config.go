@@ -90,7 +90,7 @@ func (c *Cluster) nodeSettingWarnings() (list []Verdict) {
 	})
 	warn(func(n *Node) []string { return n.Health.Mismatched }, func(nodes, names string) string {
 		return fmt.Sprintf("The settings of %s differ from those of %s in %s. "+
-			"Configure all nodes alike.", nodes, c.ReportedBy, names)
+			"Use the same settings on all nodes.", nodes, c.ReportedBy, names)
 	})
 	return list
 }

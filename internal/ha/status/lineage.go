@@ -17,7 +17,7 @@ func lostWrites(c *Cluster) string {
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; len(n.Health.Conflicts) > 0 {
 			return fmt.Sprintf("LOST WRITES: acknowledged writes on %s are missing on %s, probably because a disk was reverted to a snapshot. "+
-				"Keep all data directories until you have chosen a history.", joinNames(n.Health.Conflicts, "and"), n.ID)
+				"Keep all data directories until you have chosen which history to keep.", joinNames(n.Health.Conflicts, "and"), n.ID)
 		}
 	}
 	return ""

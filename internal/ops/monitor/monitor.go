@@ -61,7 +61,7 @@ type Config struct {
 
 	// Unapplied names the settings in this node's files that await a restart.
 	Unapplied func() []string
-	// SecretDiffers reports whether this node is configured with another secret than the cluster's.
+	// SecretDiffers reports whether this node's configured secret differs from the cluster's.
 	SecretDiffers func() bool
 
 	Mesh     *mesh.Mesh

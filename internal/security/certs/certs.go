@@ -44,8 +44,9 @@ type Reloader struct {
 	log     *slog.Logger
 	current atomic.Pointer[set]
 
-	// removedCA is set once a CA has been removed from the files. Its certificates keep their open
-	// connections, and peers may use them during the overlap period. A restart ends both.
+	// removedCA is set once a CA has been removed from the files. Connections that use its
+	// certificates stay open, and peers may still present those certificates during the overlap
+	// period. A restart ends both.
 	removedCA atomic.Bool
 	unusable  atomic.Bool // the last reload failed
 
