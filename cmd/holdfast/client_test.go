@@ -168,7 +168,7 @@ func TestSubcommandsGiveUpOnAFrozenNode(t *testing.T) {
 		{"standby", "fence"},
 		{"standby", "promote"},
 		{"import", "cutover"},
-		{"session", "discover"},
+		{"session", "discover", "--owner", "alice"},
 	} {
 		running.Go(func() {
 			o := runProgram(t, nil, nil, append(args, "--server", frozen.Addr().String())...)
