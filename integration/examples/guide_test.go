@@ -57,7 +57,7 @@ func TestGuides(t *testing.T) {
 }
 `
 
-// The Go guides work in a new module that has only a clone of Holdfast next to it.
+// The Go guides work in a new module that has only a clone of Holdfast.
 func TestGuidesWorkFromAClone(t *testing.T) {
 	testkit.SkipIfShort(t) // go mod tidy downloads dependencies
 	t.Parallel()
@@ -69,13 +69,8 @@ func TestGuidesWorkFromAClone(t *testing.T) {
 		"START", example("test.md"),
 	).Replace(guideProgram)
 
-	app := filepath.Join(t.TempDir(), "app")
-	err := errors.Join(
-		os.Mkdir(app, 0o700),
-		os.Symlink(testkit.Root(), filepath.Join(app, "../holdfast")),
-		os.WriteFile(filepath.Join(app, "guides_test.go"), []byte(program), 0o600),
-	)
-	if err != nil {
+	app := t.TempDir()
+	if err := os.WriteFile(filepath.Join(app, "guides_test.go"), []byte(program), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
@@ -87,7 +82,8 @@ func TestGuidesWorkFromAClone(t *testing.T) {
 	}
 	script = append(script, "go test -vet=off .")
 
-	cmd := exec.CommandContext(t.Context(), "bash", "-ec", strings.Join(script, "\n"))
+	text := strings.ReplaceAll(strings.Join(script, "\n"), "../holdfast", `"$1"`)
+	cmd := exec.CommandContext(t.Context(), "bash", "-ec", text, "bash", testkit.Root())
 	cmd.Dir = app
 	// The last two variables make any attempt to download Holdfast fail.
 	cmd.Env = append(cmd.Environ(), "GOWORK=off", "GONOPROXY=github.com/holdfast", "GOVCS=github.com/holdfast:off")
