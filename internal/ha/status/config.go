@@ -86,7 +86,7 @@ func (c *Cluster) nodeSettingWarnings() (list []Verdict) {
 
 	warn(func(n *Node) []string { return n.Health.Unapplied }, func(nodes, names string) string {
 		return fmt.Sprintf("The files of %s specify settings that are not in effect: %s. "+
-			"Correct the files, or restart one node at a time to apply them.", nodes, names)
+			"Check the files, and then restart one node at a time to apply them.", nodes, names)
 	})
 	warn(func(n *Node) []string { return n.Health.Mismatched }, func(nodes, names string) string {
 		return fmt.Sprintf("The settings of %s differ from those of %s in %s. "+
