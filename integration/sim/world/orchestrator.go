@@ -171,6 +171,7 @@ func (o *orchestrator) replace(old *server, r revision) {
 			return allReady(slices.DeleteFunc(slices.Clone(o.servers), func(s *server) bool { return s.failedWith(roster.ErrRemoved) }))
 		})
 		old.stop()
+		awaitFreshStatus()
 	}, old)
 }
 
