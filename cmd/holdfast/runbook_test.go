@@ -46,7 +46,7 @@ func TestRunbookSearchFindsTheRightEntry(t *testing.T) {
 		"flushall":         "point-in-time-recovery",
 		"ntp":              "clock-skew",
 		"add node":         "planned-maintenance",
-		"disk":             "disk-full slow-disk",
+		"disk":             "disk-full slow-disk reverted-disk cloned-disk",
 		"pod pending":      "pod-pending",
 		"crashloop":        "pod-in-crashloopbackoff",
 		"CrashLoopBackOff": "pod-in-crashloopbackoff",

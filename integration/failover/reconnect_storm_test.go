@@ -138,8 +138,8 @@ func (s *storm) connectAll(t testing.TB, system *deployment.System, master int, 
 	errs := make([]error, len(clients))
 	for i := range clients {
 		connecting.Go(func() {
-			for machine := master; ; machine = askSentinel(system, machine) {
-				clients[i], errs[i] = s.connectAndWrite(t.Context(), machine, "session:"+strconv.Itoa(i))
+			for machine := master; ; machine = askSentinel(system, machine) { //nolint:contextcheck // testkit uses timeouts
+				clients[i], errs[i] = s.connectAndWrite(ctx, machine, "session:"+strconv.Itoa(i))
 				if errs[i] == nil || ctx.Err() != nil {
 					return
 				}

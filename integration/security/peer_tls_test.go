@@ -50,6 +50,17 @@ func TestImpostorsCannotReplicateOrVote(t *testing.T) {
 	}
 }
 
+// resetSecret makes the next process that uses n's data directory store its configured secret.
+func (s impostor) resetSecret(t testing.TB, n *testkit.Node) {
+	t.Helper()
+	if !s.dropSecret {
+		return
+	}
+	if err := os.Remove(filepath.Join(n.DataDir, "secret.json")); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // checkExcluded checks that the cluster excludes the impostor. It replaces a member with the
 // impostor, writes value and kills the master.
 func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) {
@@ -57,11 +68,7 @@ func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) 
 	at := c.WaitHealthy(harness.Timeout)
 	master, other, member := c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
 	member.Kill9()
-	if s.dropSecret {
-		if err := os.Remove(filepath.Join(member.DataDir, "secret.json")); err != nil {
-			t.Fatal(err)
-		}
-	}
+	s.resetSecret(t, member)
 	n := c.NewNode(append([]string{
 		"--node-id", member.ID, "--dir", member.DataDir, "--port", strconv.Itoa(member.Port),
 		"--sentinel-port", strconv.Itoa(member.SentinelPort), "--raft-port", strconv.Itoa(member.RaftPort),
@@ -97,6 +104,7 @@ func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) 
 		t.Errorf("%d log lines about the impostor, want 1", lines)
 	}
 	n.Kill9()
+	s.resetSecret(t, member)
 	master.Start()
 	member.Start()
 	c.WaitHealthy(harness.Timeout)
