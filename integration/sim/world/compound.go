@@ -40,7 +40,7 @@ func (f *injection) shiftQuorum(pivot *server, stop func(s *server)) {
 	heal()
 	pivot.release()
 	time.Sleep(failoverLimit)
-	if m := f.master(); m != nil && acknowledged {
+	if m := f.master(); m != nil && acknowledged && !f.plan.lossy { // P1 has an exception for reverts
 		if reply, err := m.query("INCR", key); err == nil && reply.Int() != 2 {
 			f.Violation("P1", fmt.Sprintf("two increments of %s were acknowledged, but %s returned %v", key, m.ID, reply))
 		}

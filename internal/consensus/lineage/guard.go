@@ -104,9 +104,14 @@ func (f recordingFSM) Apply(e *raft.Log) any {
 	previous := g.cfg.Applied()
 
 	g.mu.Lock()
+	newTerm := e.Term > g.mu.history.head().Term
 	g.mu.history = g.mu.history.extend(e, previous)
 	g.mu.Unlock()
 
+	// If the term had two leaders, Raft may have committed different entries on different nodes.
+	if newTerm {
+		g.RequestSurvey()
+	}
 	return f.FSM.Apply(e)
 }
 

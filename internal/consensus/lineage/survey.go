@@ -16,7 +16,8 @@ import (
 )
 
 // In a survey, a node exchanges reports with all its peers. It does so at startup, whenever a peer
-// reconnects, and once per election timeout while there is no leader. A stable cluster needs none.
+// reconnects or a term is added to the history, and once per election timeout while there is no
+// leader. A stable cluster needs none.
 
 // minExchangeTimeout is how long a peer may take to respond before it counts as unreachable, unless
 // the contact window is longer.

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/lineage"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 )
@@ -207,6 +209,32 @@ func TestReusedTermIsAConflict(t *testing.T) {
 		c.kill(intact.id)
 		c.put("k", "still writable")
 		c.awaitConflicts(intact.id)
+	})
+}
+
+// P6: a node may learn only later that its entries of a reused term are committed, for example
+// after a power failure. Its history agrees with everyone's until then.
+func TestReusedTermIsAConflictOnceApplied(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := startCluster(t, nil)
+		intact, reverted, behind := c.revertAfterWrite(true)
+		c.kill(intact.id)
+
+		c.start(reverted.id)
+		c.start(behind.id)
+		c.put("k", "other")
+		c.kill(reverted.id)
+		c.kill(behind.id)
+		if err := os.Remove(filepath.Join(behind.cfg.Dir, datadir.LineageFile)); err != nil {
+			t.Fatal(err)
+		}
+
+		c.start(intact.id)
+		c.start(behind.id)
+		c.eventually("the replicas agree or report a conflict", func() bool {
+			return behind.fsm.get("k") == "v" || len(intact.node.Lineage().Conflicts()) > 0
+		})
 	})
 }
 
