@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/lineage"
 	"github.com/holdfast/holdfast/internal/consensus/roster"
+	"github.com/holdfast/holdfast/internal/node/full"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -235,10 +236,42 @@ func (o *orchestrator) revertDisk(f *injection) {
 	for _, other := range lagging {
 		other.release()
 	}
+
+	escalateAt := max(clock.Mono(), o.faultsEnd) + 2*time.Minute
 	o.eventually("all nodes to be ready after the revert", func() error {
 		o.rebuildFailed()
+		if o.plan.lossy && clock.Mono() > escalateAt {
+			o.recoverFromConflict()
+		}
 		return allReady(o.servers)
 	})
+}
+
+// recoverFromConflict follows the runbook if status reports that no history has a majority.
+func (o *orchestrator) recoverFromConflict() {
+	for _, survivor := range o.servers {
+		st, err := survivor.status()
+		if err != nil || st.Master != "" || st.Verdict.Runbook != "lost-writes" {
+			continue
+		}
+
+		o.Count("path: recovery after a conflict")
+		for _, s := range o.servers {
+			s.crash()
+		}
+		_, err = full.Recover(survivor.config(), survivor.logger(), st.ID)
+		o.must(err)
+		survivor.failure = nil
+		clear(o.snapshots) // they belong to the old incarnation
+
+		survivor.release()
+		for _, s := range o.except(survivor) {
+			s.configureToJoin()
+			o.discardHistory(s)
+			s.release()
+		}
+		return
+	}
 }
 
 // awaitReplication waits until the servers have every entry that has been committed so far.
