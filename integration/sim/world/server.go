@@ -99,10 +99,10 @@ func (s *server) noteSilence() {
 	}
 }
 
-// config parses the node's configuration, with any extra directives.
-func (s *server) config(extra ...string) *config.Config {
+// config parses the node's configuration.
+func (s *server) config() *config.Config {
 	lines := append(s.cluster.directives(), "node-id "+s.ID, "dir "+s.dataDir())
-	c, err := config.Load(config.Sources{File: s.configFile, Lines: append(append(lines, s.directives...), extra...), ReadFile: os.ReadFile})
+	c, err := config.Load(config.Sources{File: s.configFile, Lines: append(lines, s.directives...), ReadFile: os.ReadFile})
 	s.cluster.must(err)
 	return c
 }
