@@ -77,8 +77,11 @@ func (v *View) masterInfo(m *Node, replicas []Node) string {
 	up := slices.DeleteFunc(slices.Clone(replicas), func(n Node) bool { return n.Down })
 	b.line("connected_slaves", strconv.Itoa(len(up)))
 	for i := range up {
-		n := &up[i]
-		b.line("slave"+strconv.Itoa(i), "ip="+n.Data.Host+",port="+n.Data.port()+",state=online,offset="+
+		n, state := &up[i], "online"
+		if n.Syncing {
+			state = "send_bulk"
+		}
+		b.line("slave"+strconv.Itoa(i), "ip="+n.Data.Host+",port="+n.Data.port()+",state="+state+",offset="+
 			strconv.FormatInt(n.Offset, 10)+",lag="+strconv.FormatInt(n.Contact/1000, 10))
 	}
 	b.line("master_repl_offset", strconv.FormatInt(m.Offset, 10))

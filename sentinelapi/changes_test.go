@@ -285,6 +285,13 @@ func TestInfoCache(t *testing.T) {
 			}
 		}
 	}
+
+	v.Nodes[1].Syncing = true
+	reply, _ = ask(t, v, "SENTINEL INFO-CACHE mymaster")
+	if got := text(reply); !strings.Contains(got, "port=17102,state=send_bulk") {
+		t.Errorf("with a replica that is not ready: %s", got)
+	}
+
 	v.MasterKnown = false
 	reply, _ = ask(t, v, "SENTINEL INFO-CACHE mymaster")
 	if got := text(reply); !strings.Contains(got, "master_host:?") || !strings.Contains(got, "master_link_status:down") {

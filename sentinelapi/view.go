@@ -88,6 +88,7 @@ type Node struct {
 	RoleFor      int64  // how long the node has had its current role
 	Offset       int64  // reported as slave-repl-offset
 	Disconnected bool   // the connection to the node was lost
+	Syncing      bool   // the node is not ready
 	LinkUp       bool   // the node is replicating from the master
 	LinkDown     int64  // how long LinkUp has been false
 	Priority     int    // reported as slave-priority; 0 means never promote

@@ -93,6 +93,7 @@ func openServices(r *replica, cfg *Config, later *Node) (*services, error) {
 		discovery: discovery.NewSource(discovery.Config{
 			Settings: r.settings, Clock: r.clock, Members: r.members, Options: options, Raft: r.raft,
 			State: r.roles.State, Applied: r.fsm.Applied, Primacy: r.state.Primacy,
+			Ready:    func() bool { return later.status.SelfReady() },
 			Failover: func() error { return later.handovers.SentinelFailover() },
 		}),
 	}, nil

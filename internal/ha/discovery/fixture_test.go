@@ -55,6 +55,7 @@ func newFixture(t *testing.T, masterNames ...string) *fixture {
 	n.hub = pubsub.NewHub(pubsub.Limits{Bytes: 1 << 20, Messages: 1 << 16, Total: 32 << 20})
 	n.events = NewEvents(settings, n.members, n.hub, n.clock)
 	n.source = NewSource(Config{
+		Ready:    func() bool { return true },
 		Settings: settings, Clock: n.clock, Members: n.members, Options: NewOptions(settings, n.hub), Raft: n,
 		State: func() *failover.State { return &n.state }, Applied: func() uint64 { return 0 },
 		Primacy: func() *primacy.State { return nil },

@@ -34,6 +34,7 @@ type Config struct {
 
 	State    func() *failover.State // the node's current role
 	Applied  func() uint64          // the last applied log index
+	Ready    func() bool            // whether this node is ready
 	Failover func() error           // implements SENTINEL FAILOVER
 	// Primacy returns the cluster's primacy state. No master is reported unless it is writable.
 	Primacy func() *primacy.State
@@ -185,8 +186,11 @@ func (s *Source) describeNode(v *raftnode.View, m registry.Entry) sentinelapi.No
 		Priority: s.cfg.Members.Priority(v, m.ID),
 	}
 	if m.ID == v.Self {
+		node.Syncing = !s.cfg.Ready()
 		return node
 	}
+
+	node.Syncing = !s.cfg.Members.PeerReady(v, m.ID)
 	if p := v.Peer(m.ID); p != nil {
 		node.Contact = p.Age.Milliseconds()
 		node.Offset = int64(p.Applied)
