@@ -20,7 +20,10 @@ import (
 )
 
 const (
-	gatherTimeout = 2 * time.Second
+	// No round starts after gatherTimeout, but the last one has lastRoundGrace to finish. Under
+	// overload, every round would otherwise get its turn just in time to be canceled.
+	gatherTimeout  = 2 * time.Second
+	lastRoundGrace = 500 * time.Millisecond
 	// The delay between rounds grows, because every round of a revocation writes to every log.
 	minGatherDelay = 20 * time.Millisecond
 	maxGatherDelay = 300 * time.Millisecond
@@ -50,27 +53,32 @@ func (m *Mesh) Gather(ctx context.Context, c *command.Call, u *acl.User) resp.Va
 	for _, arg := range c.Args[1:] {
 		request = append(request, string(arg))
 	}
-	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
+
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout+lastRoundGrace)
 	defer cancel()
+	starting, stopStarting := context.WithTimeout(ctx, gatherTimeout)
+	defer stopStarting()
+
 	var ended int64
 	for problem, delay := "", minGatherDelay; ; delay = min(2*delay, maxGatherDelay) {
-		parts := m.askAll(ctx, request)
+		parts := m.askAll(ctx, request, starting.Done())
 		ended += sum(parts, "ended")
 		switch missing := describeMissing(parts); {
 		case missing == "" && c.Spec.IsWrite():
 			return command.RevokeReply(ended, sum(parts, "remaining"), sum(parts, "unreadable"))
 		case missing == "":
 			return mergeLists(parts)
-		case ctx.Err() == nil || problem == "": // a round that was cut short blames healthy shards
+		case starting.Err() == nil || problem == "": // a round that was cut short blames healthy shards
 			problem = missing
 		}
-		if !clock.Sleep(ctx, delay) {
+		if !clock.Sleep(starting, delay) {
 			return resp.Err(resp.Incomplete(c.Spec.IsWrite(), problem))
 		}
 	}
 }
 
-func (m *Mesh) askAll(ctx context.Context, request []string) []part {
+// askAll executes one round, unless giveUp is closed while the round is waiting for its turn.
+func (m *Mesh) askAll(ctx context.Context, request []string, giveUp <-chan struct{}) []part {
 	s := m.SlotMap()
 	parts := make([]part, len(s.Peers)+1)
 	own := &parts[len(s.Peers)]
@@ -78,9 +86,10 @@ func (m *Mesh) askAll(ctx context.Context, request []string) []part {
 	select {
 	case m.conns.turns <- struct{}{}:
 		defer func() { <-m.conns.turns }()
-	case <-ctx.Done():
+	case <-giveUp:
 		return parts[len(s.Peers):]
 	}
+
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	for i := range s.Peers {
