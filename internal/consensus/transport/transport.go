@@ -383,14 +383,20 @@ func (t *Transport) resume(p *roster.Peer, target raft.ServerAddress, args *raft
 	return err
 }
 
-// InstallSnapshot implements raft.Transport.
-func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if err := t.Host.Hooks.Partitioned(string(id)); err != nil {
-		return err
-	}
+// recipient returns the member to which an RPC is addressed, or an error if it cannot be sent.
+func (t *Transport) recipient(id raft.ServerID) (*roster.Peer, error) {
 	p := t.Roster.Peer(string(id))
 	if p == nil {
-		return fmt.Errorf("node %s is not a member", id)
+		return nil, fmt.Errorf("node %s is not a member", id)
+	}
+	return p, t.Host.Hooks.Partitioned(p.ID)
+}
+
+// InstallSnapshot implements raft.Transport.
+func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	p, err := t.recipient(id)
+	if err != nil {
+		return err
 	}
 
 	// The snapshot replaces the peer's whole log, which Raft does not compare with this node's.
@@ -420,12 +426,9 @@ func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 // TimeoutNow asks a peer to campaign. It first releases the lease for this term, and the lease
 // stays released even if the request is lost.
 func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	if err := t.Host.Hooks.Partitioned(string(id)); err != nil {
+	p, err := t.recipient(id)
+	if err != nil {
 		return err
-	}
-	p := t.Roster.Peer(string(id))
-	if p == nil {
-		return fmt.Errorf("node %s is not a member", id)
 	}
 	if err := t.Lease.Release(p); err != nil {
 		return err
