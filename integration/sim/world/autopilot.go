@@ -79,11 +79,7 @@ func (c *cluster) expectVoters(n int) error {
 
 // members returns the master's view of the members.
 func (c *cluster) members() ([]status.Node, error) {
-	m := c.master()
-	if m == nil {
-		return nil, errNoMaster
-	}
-	st, err := m.status()
+	st, err := c.masterStatus()
 	if err != nil {
 		return nil, err
 	}

@@ -143,15 +143,11 @@ func (b *backups) deleteFiles(f *injection) {
 
 // notePromise records the restore point that the master reports. It returns the report, or nil.
 func (b *backups) notePromise() *status.Backup {
-	m := b.master()
-	if m == nil {
-		return nil
-	}
-	st, err := m.status()
+	st, err := b.masterStatus()
 	if err != nil {
 		return nil
 	}
-	report := st.Find(m.ID).Health.Backup
+	report := st.Find(st.ReportedBy).Health.Backup
 	if report != nil && report.Restorable != 0 && !b.unnoticed {
 		if b.promised = max(b.promised, report.Restorable); b.first == 0 {
 			b.first = b.promised

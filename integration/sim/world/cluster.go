@@ -167,14 +167,18 @@ func (c *cluster) admin(args ...string) error {
 	return errNoMaster
 }
 
+func (c *cluster) masterStatus() (*status.Cluster, error) {
+	m := c.master()
+	if m == nil {
+		return nil, errNoMaster
+	}
+	return m.status()
+}
+
 // complete returns nil if the master lists exactly the cluster's servers, all as voters that have
 // caught up.
 func (c *cluster) complete() error {
-	m := c.master()
-	if m == nil {
-		return errNoMaster
-	}
-	st, err := m.status()
+	st, err := c.masterStatus()
 	if err != nil {
 		return err
 	}
@@ -184,7 +188,7 @@ func (c *cluster) complete() error {
 		}
 	}
 	if len(st.Nodes) != len(c.servers) {
-		return fmt.Errorf("%s lists %d members instead of %d", m.ID, len(st.Nodes), len(c.servers))
+		return fmt.Errorf("%s lists %d members instead of %d", st.ReportedBy, len(st.Nodes), len(c.servers))
 	}
 	c.completeAt = clock.Mono()
 	return nil

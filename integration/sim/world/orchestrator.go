@@ -313,11 +313,7 @@ func (o *orchestrator) rebuildFailed() {
 
 // reportsLostWrites returns nil if the master's status reports lost writes.
 func (o *orchestrator) reportsLostWrites() error {
-	m := o.master()
-	if m == nil {
-		return errNoMaster
-	}
-	st, err := m.status()
+	st, err := o.masterStatus()
 	if err != nil {
 		return err
 	}
