@@ -104,7 +104,7 @@ func (w *workstation) supervise(t testing.TB, services []*testkit.Process, scrip
 		for i, p := range services {
 			request, _ := os.ReadFile(record(i)) // missing between requests
 			verb := strings.TrimSuffix(string(request), " holdfast\n")
-			if verb == "stop" || verb == "restart" {
+			if p.Running() && (verb == "stop" || verb == "restart") {
 				p.Term(harness.Timeout)
 			}
 			if verb == "start" || verb == "restart" {
