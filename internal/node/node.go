@@ -146,8 +146,11 @@ func (n *Node) run(ctx context.Context) error {
 	for _, l := range n.servedListeners() {
 		outer.start(l.name, func(ctx context.Context) error { return l.serve(ctx, l.Listener) })
 	}
+
 	<-ctx.Done()
 	n.log.Info("stopping")
+	n.status.BeginShutdown()
+
 	// A failed node may hold corrupt data and must not serve it.
 	if !inner.failed() && !n.stopper.now.Load() {
 		n.handovers.BeforeShutdown() //nolint:contextcheck // runs after ctx is canceled, with its own timeouts

@@ -182,3 +182,24 @@ func TestLoadingIsReportedWithProgress(t *testing.T) {
 		return testkit.Check(m.info()["loading_loaded_perc"] == "" && m.node.fsm.LoadProgress().Size == 0, "not yet")
 	})
 }
+
+// P8: a master that is shutting down is not ready, even while it waits for its successor.
+func TestStoppingNodeIsNotReady(t *testing.T) {
+	t.Parallel()
+	all := trio(t, nil, "handover-hold", "5s")
+	master := waitHealthy(t, all)
+	replicas := others(all, master)
+	resume := replicas[0].restartStalled()
+	master.waitReplicaState(replicas[0], "send_bulk")
+	replicas[1].halt()
+
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
+	defer resume()
+	stopping.Go(master.halt)
+
+	testkit.Eventually(t, soon, "the master is not ready", func() error {
+		reply, err := master.do("INFO", "raft")
+		return testkit.Check(strings.Contains(string(reply.Text), "raft_ready:0"), "got %s, %v", reply.Text, err)
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/holdfast/holdfast/internal/consensus/host"
 	"github.com/holdfast/holdfast/internal/consensus/probe"
 	"github.com/holdfast/holdfast/internal/consensus/roster"
 )
@@ -14,8 +15,12 @@ var ErrNotVoter = errors.New("the node is not a voter yet")
 
 // CheckSeat returns nil if this node contributes to the quorum as much as it is meant to: it is a
 // voter, a read replica, or a spare while all voters are running. Otherwise the error wraps
-// ErrNotVoter. CheckSeat does not block.
+// ErrNotVoter or host.ErrStopped. CheckSeat does not block.
 func (n *Node) CheckSeat() error {
+	if n.host.Ctx.Err() != nil {
+		return host.ErrStopped // after a fatal error, Run may take seconds to return
+	}
+
 	quorum := n.roster.Quorum()
 	if quorum == nil || n.roster.Replaying() {
 		return ErrNotVoter // an old configuration may list a former voter with this node's ID

@@ -3,6 +3,8 @@ package raftnode_test
 import (
 	"slices"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 )
 
 func (c *testCluster) awaitSeat(m *member) {
@@ -56,6 +58,51 @@ func TestSpareIsNotReadyWhileVoterIsDown(t *testing.T) {
 		c.awaitSeat(spare)
 		if got := c.leader().node.View().Voters; !slices.Equal(got, []string{"n1", "n2", "n4"}) {
 			t.Errorf("n4 is ready, but the voters are %v", got)
+		}
+	})
+}
+
+// P8: a rebuilt node still votes after a snapshot has replaced its log, even if that snapshot lists
+// the same members as its previous one, which predates the rebuild.
+func TestRebuiltNodeVotesAfterAnotherSnapshot(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := startCluster(t, func(cfg *raftnode.Config) { cfg.Log.TrailingBytes = 1 })
+		id := c.others(c.leader())[0].id
+		fallBehind := func() {
+			c.kill(id)
+			for range 50 {
+				c.put("k", "v")
+			}
+			if err := c.leader().node.Snapshot(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		fallBehind()
+		c.wipe(id, id)
+		c.awaitSeat(c.start(id))
+
+		fallBehind()
+		c.awaitSeat(c.start(id))
+
+		c.kill(c.leader().id)
+		c.put("k", "later")
+	})
+}
+
+// A node that has stopped taking part in Raft is not ready, whatever its last configuration says.
+func TestStoppedNodeHasNoSeat(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := startCluster(t, nil)
+		m := c.leader()
+		c.awaitSeat(m)
+
+		node := m.node
+		c.kill(m.id)
+		if node.CheckSeat() == nil {
+			t.Error("the node still has its seat")
 		}
 	})
 }

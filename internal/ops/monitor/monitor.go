@@ -100,6 +100,8 @@ type Monitor struct {
 	outage  atomic.Pointer[outageReason]
 	lagging atomic.Bool // the node trails its peers by more than maxLag
 
+	stopping atomic.Bool // see BeginShutdown
+
 	// Owned by the goroutine that calls Refresh.
 	absence absence
 	alarm   alarm
@@ -122,7 +124,7 @@ var ErrNotReady = errors.New("the node has not caught up with the cluster")
 // also stays ready while another node is down, or load balancers would drop all nodes at once.
 func (m *Monitor) Ready(context.Context) error {
 	v := m.cfg.Raft.View()
-	if v.Ready && v.Leader == "" {
+	if v.Ready && v.Leader == "" && !m.stopping.Load() {
 		return errors.New(m.localView(&v).Judge().Advice)
 	}
 	return m.checkSelf(&v)
@@ -138,8 +140,13 @@ func (m *Monitor) SelfReady() bool {
 	return m.checkSelf(&v) == nil
 }
 
+// BeginShutdown ends the node's readiness. A master keeps running until it has handed over.
+func (m *Monitor) BeginShutdown() { m.stopping.Store(true) }
+
 func (m *Monitor) checkSelf(v *raftnode.View) error {
 	switch {
+	case m.stopping.Load():
+		return errors.New("the node is shutting down")
 	case !v.Ready, m.cfg.Store.Users() == nil, m.cfg.Store.Unloaded():
 		return ErrNotReady
 	case m.lagging.Load() && !v.IsLeader: // a replica may finish a long script before the master
