@@ -14,7 +14,9 @@ import (
 // are rejected before they reach the log. All acknowledged writes survive a restart of all nodes.
 // Short runs use one node.
 func TestLargeValues(t *testing.T) {
-	t.Parallel()
+	if !testkit.Full() { // replicating the values within the proposal timeout takes all the CPUs
+		t.Parallel()
+	}
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3)})
 	large := workload.Blob(1, 31*harness.MiB)
 	harness.DoOnMaster(t, c, "SET", "large", large) // retries, because a busy machine may time out
