@@ -179,9 +179,7 @@ func TestRotateRequirepassWithDebianPackage(t *testing.T) {
 	old := r.app.Data.Password
 	const edit = `rollout "s/^requirepass .*/requirepass $new/"`
 	r.supervise(t, r.services, rotationScript(t, r.hosts[:2], edit, old, "edited"))
-	r.await("ssh 10.0.0.3 holdfast status", func(out string) bool {
-		return strings.Contains(out, `n1 and n2 differs from the cluster's in user "default" (requirepass). To apply it, restart n3`)
-	})
+	r.awaitOutput("ssh 10.0.0.3 holdfast status", `n1 and n2 differs from the cluster's in user "default" (requirepass). To apply it, restart n3`)
 	if _, err := r.try(t, "ssh 10.0.0.1 holdfast status"); err == nil || !strings.Contains(err.Error(), "until all nodes have restarted") {
 		t.Errorf("holdfast status with a password that is not in effect yet: %v", err)
 	}
@@ -274,14 +272,12 @@ func (r *rotation) rotateClusterSecret() {
 	r.await(rotationScript(r.t, r.hosts[:3], steps[0], "", next), func(out string) bool {
 		return slices.Contains(strings.Split(out, "\n"), "OK")
 	})
-	r.await("ssh 10.0.0.1 holdfast status", func(out string) bool {
-		return strings.Contains(out, "n1, n2 and n3 differs from the cluster's in cluster-secret. To apply it, use RAFT SECRET")
-	})
+	r.awaitOutput("ssh 10.0.0.1 holdfast status", "n1, n2 and n3 differs from the cluster's in cluster-secret. To apply it, use RAFT SECRET")
 	r.do(3, steps[1], "", next)
 
 	master := r.system.WaitSettled(r.t)
 	r.do(3, "ssh "+r.hosts[(master+1)%3]+` 'systemctl stop holdfast; find /var/lib/holdfast -mindepth 1 -delete; systemctl start holdfast'`, "", "")
-	r.await("ssh 10.0.0.1 holdfast status", func(out string) bool { return strings.Contains(out, "tolerates 1 node failure") })
+	r.awaitOutput("ssh 10.0.0.1 holdfast status", "tolerates 1 node failure")
 }
 
 // rotateEncryptionKey first encrypts the data directories as secure.md says.
@@ -359,9 +355,7 @@ func (r *rotation) rotateCertificates() {
 	r.app.TLS = files("renewed")
 	r.redeploy()
 	r.run(r.t, steps[1]+"\n"+steps[0])
-	r.await("ssh 10.0.0.1 holdfast status", func(out string) bool {
-		return strings.Contains(out, "n1, n2 and n3 specify settings that are not in effect: the removal of a CA")
-	})
+	r.awaitOutput("ssh 10.0.0.1 holdfast status", "n1, n2 and n3 specify settings that are not in effect: the removal of a CA")
 	r.do(3, steps[2], "", "")
 	revoked := deployment.Credentials{TLS: files("revoked")}
 	revoked.TLS.CA = r.app.TLS.CA
