@@ -28,7 +28,7 @@ type applier struct {
 	work   int64 // work used by the current entry so far
 	budget int64 // value of work at which the current operation, or the requests, must end
 	entry  entryLimits
-	counts struct{ commands, reads, expired, expiredFields, evicted uint64 }
+	stats  *fsmStats
 	ended  []endedWait  // waiters released by the current unit; reused
 	laps   latency.Laps // measures command latency for entries that this node proposed
 
@@ -58,8 +58,8 @@ type entryLimits struct {
 	tookString bool  // a unit has taken a large string; see applier.charge
 }
 
-func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic func(c *command.Call)) *applier {
-	a := &applier{store: st, lookup: lookup, onPanic: onPanic, onCall: func(*command.Call, resp.Value, int64) {}}
+func newApplier(st *store.Store, lookup func(name string) *command.Spec, stats *fsmStats, onPanic func(c *command.Call)) *applier {
+	a := &applier{store: st, lookup: lookup, stats: stats, onPanic: onPanic, onCall: func(*command.Call, resp.Value, int64) {}}
 	a.cb.update = func(tx *store.Tx) {
 		if !a.busy.begun {
 			a.busy.begun = true
@@ -206,7 +206,7 @@ func (a *applier) applyAtomically(u *unit, timestamp int64, seed uint64) (resp.V
 // their removal is still pending, and sawExpired reports whether there were any. Hiding them is
 // safe because the timestamp is committed and no node serves reads at an earlier cluster time.
 func (a *applier) readInline(c *command.Call, timestamp int64) (reply resp.Value, sawExpired bool) {
-	a.counts.reads++
+	a.stats.reads.Add(1)
 	a.cb.read = c
 	expired := a.store.View(timestamp, c.DB, a.cb.view)
 	a.cb.read = nil
@@ -222,10 +222,10 @@ func (a *applier) takeReply() resp.Value {
 func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 	switch u.kind {
 	case unitCommand:
-		a.counts.commands++
+		a.stats.commands.Add(1)
 		return a.write(tx, &u.cmd)
 	case unitWait:
-		a.counts.commands++
+		a.stats.commands.Add(1)
 		return a.wait(tx, u)
 	case unitEndWaits:
 		a.endWaits(tx, u.wait)
@@ -292,7 +292,7 @@ func (a *applier) exec(tx *store.Tx, x *unitPayload) resp.Value {
 			return resp.Err(resp.ExecAborted(err))
 		}
 	}
-	a.counts.commands += uint64(len(x.queue))
+	a.stats.commands.Add(uint64(len(x.queue)))
 	tx.Begin(0)
 	replies := make([]resp.Value, len(x.queue))
 	for i := range x.queue {

@@ -162,7 +162,7 @@ func New(cfg Config) *FSM {
 		decoder:   newEntryDecoder(cfg.Lookup),
 	}
 	f.startPhase(0)
-	f.applier = newApplier(cfg.Store, cfg.Lookup, f.panicked)
+	f.applier = newApplier(cfg.Store, cfg.Lookup, &f.stats, f.panicked)
 	f.applier.busy.Busy = cfg.Busy
 	if cfg.Called != nil {
 		f.applier.onCall = f.called
@@ -213,11 +213,15 @@ func (f *FSM) Apply(l *raft.Log) any {
 	f.timestamp = max(f.timestamp, head.timestamp)
 	f.time.applied(f.timestamp) // first, so that View is never behind ViewCommitted
 	f.applying.Store(l.Index)
+	f.stats.entries.Add(1)
+
 	u := Update{Index: l.Index, Term: l.Term}
 	f.applier.begin(&head)
 	f.run(&head, units, p, &u)
 	f.applier.end()
 	f.decoder.release()
+	f.stats.work.Add(uint64(f.applier.work))
+
 	f.checkpoint(f.applied.index.Load(), l.Index)
 	f.publish(p, &u)
 	return nil
@@ -357,11 +361,11 @@ func (f *FSM) report(origin int64, events []store.Event) {
 	for i := range events {
 		switch events[i].Class {
 		case store.ClassExpired:
-			f.applier.counts.expired++
+			f.stats.expired.Add(1)
 		case store.ClassHash:
-			f.applier.counts.expiredFields += events[i].Number
+			f.stats.expiredFields.Add(events[i].Number)
 		case store.ClassEvicted:
-			f.applier.counts.evicted++
+			f.stats.evicted.Add(1)
 		default:
 		}
 	}
@@ -387,7 +391,6 @@ func (f *FSM) resize() {
 // then to WaitApplied callers, and finally to the Proposer. The order makes the Sink's changes
 // visible to anyone waiting for the entry.
 func (f *FSM) publish(p *proposal, u *Update) {
-	f.updateStats()
 	if u.Establishing && p != nil {
 		f.time.established()
 		f.proposals.opened(p, u.Term)
@@ -400,16 +403,6 @@ func (f *FSM) publish(p *proposal, u *Update) {
 	if p != nil {
 		f.proposals.applied(p)
 	}
-}
-
-func (f *FSM) updateStats() {
-	f.stats.entries.Add(1)
-	f.stats.commands.Store(f.applier.counts.commands)
-	f.stats.reads.Store(f.applier.counts.reads)
-	f.stats.expired.Store(f.applier.counts.expired)
-	f.stats.expiredFields.Store(f.applier.counts.expiredFields)
-	f.stats.evicted.Store(f.applier.counts.evicted)
-	f.stats.work.Add(uint64(f.applier.work))
 }
 
 // called passes a script's command to Config.Called if the client is local. It recovers from
@@ -535,7 +528,8 @@ type Stats struct {
 	Work          uint64 // work units spent applying entries; a million take about 1 ms
 }
 
-// Stats returns the FSM's counters.
+// Stats returns the FSM's counters. They include every request that has completed, so a client sees
+// its own commands in INFO. The exception is Work, which is updated at the end of each entry.
 func (f *FSM) Stats() Stats {
 	_, steps := f.time.stats()
 	return Stats{
@@ -551,7 +545,7 @@ func (f *FSM) Stats() Stats {
 	}
 }
 
-// fsmStats holds the counters behind Stats. They are updated once per entry.
+// fsmStats holds the counters behind Stats.
 type fsmStats struct{ entries, commands, reads, expired, expiredFields, evicted, panics, work atomic.Uint64 }
 
 // watermark is an applied index that can be waited on. It is safe for concurrent use.

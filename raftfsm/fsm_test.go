@@ -17,10 +17,26 @@ func TestBatchRunsInOrderWithInlineReads(t *testing.T) {
 	r := newMaster(t)
 	b := r.submit(get("k"), set("k", "1"), get("k"), incr("k"), get("k"), req(raftfsm.SpecDel, "k"), get("k"))
 	wantOutcomes(t, b, null, ok, "$1\r\n1\r\n", ":2\r\n", "$1\r\n2\r\n", ":1\r\n", null)
-	eventually(t, "all commands are counted", func() bool {
-		s := r.fsm.Stats()
-		return s.Commands == 3 && s.Reads == 4
+	if s := r.fsm.Stats(); s.Commands != 3 || s.Reads != 4 {
+		t.Errorf("counted %d writes and %d reads, want 3 and 4", s.Commands, s.Reads)
+	}
+}
+
+// A client gets its reply while the rest of the entry is being applied, and may send INFO at once.
+func TestCommandsAreCountedBeforeTheirEntryEnds(t *testing.T) {
+	r := newFSM(t)
+	var counted []uint64
+	r.fsm = raftfsm.New(raftfsm.Config{
+		Store: r.store, Lookup: raftfsm.Lookup, Clock: r.clock, Log: quiet(),
+		Trace: func(*raftfsm.Step) { counted = append(counted, r.fsm.Stats().Commands) },
 	})
+
+	if err := r.apply(1, raftfsm.Entry(wall, 1, set("k", "1"), incr("k"))); err != nil {
+		t.Fatal(err)
+	}
+	if want := []uint64{1, 2}; !slices.Equal(counted, want) {
+		t.Errorf("the count after each command was %v, want %v", counted, want)
+	}
 }
 
 // A read-only batch is executed inline as part of an empty entry.

@@ -40,7 +40,7 @@ func setPhase(tb testing.TB, all []*member, phase primacy.Phase) {
 	})
 	// Also wait for a later entry, by which time the nodes have reacted to the change.
 	waitMaster(tb, all...).dial().MustDo(tb, "PUBLISH", "unused", "")
-	index := n.fsm.Applied()
+	index := n.fsm.RepliedIndex()
 	for _, m := range all {
 		testkit.Eventually(tb, soon, "the phase is applied", func() error {
 			return testkit.Check(m.node.fsm.Applied() >= index, "%s is behind", m.cfg.NodeID)
