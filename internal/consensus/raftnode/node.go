@@ -201,7 +201,7 @@ func (n *Node) logConfig() *raftlog.Config {
 		Appended:      n.disk.appended,
 		Slow:          n.disk.warnSlow,
 		Configuration: func(index uint64, c raft.Configuration) { n.roster.OnConfiguration(index, c) },
-		OnTruncate:    n.onTruncate,
+		OnTruncate:    func(first uint64) { n.roster.OnTruncate(first) },
 		Leads:         n.host.IsRaftLeader,
 		NeedsOthers:   func() bool { return n.roster.NeedsOthers() },
 	}

@@ -133,12 +133,3 @@ func (s *hookedStore) StoreLogs(entries []*raft.Log) error {
 	}
 	return s.hooks.AfterAppend()
 }
-
-// onTruncate updates the roster before Raft removes the entries from the given index on.
-func (n *Node) onTruncate(first uint64) {
-	n.roster.OnTruncate(first)
-
-	// Raft also truncates the log after installing a snapshot. The roster would not notice that
-	// snapshot by itself if an earlier configuration had the same members.
-	n.roster.AdoptSnapshot()
-}

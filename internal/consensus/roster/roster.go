@@ -231,8 +231,17 @@ func (r *Roster) OnConfiguration(index uint64, c raft.Configuration) {
 	r.adopt(newConfiguration(index, &c), commit)
 }
 
-// OnTruncate drops the configurations at or after the given index, which are being truncated.
+// OnTruncate updates the roster before Raft removes the entries from the given index on.
 func (r *Roster) OnTruncate(first uint64) {
+	r.dropConfigurations(first)
+
+	// Raft also truncates the log after installing a snapshot. Refresh would not notice that
+	// snapshot if an earlier configuration had the same members.
+	r.AdoptSnapshot()
+}
+
+// dropConfigurations drops the configurations at or after the given index.
+func (r *Roster) dropConfigurations(first uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old := r.Quorum()
