@@ -27,12 +27,10 @@ var (
 
 var cutoverSteps = []faultStep{
 	{"recording the epoch", []string{"FUNCTION LOAD"}, false},
-	{"pausing writes", []string{"CLIENT PAUSE"}, false},
-	{"setting the lag", []string{"SET min-slaves-max-lag"}, false},
 	{"setting the fence", []string{setFence}, false},
-	{"saving the fence", []string{"CONFIG REWRITE"}, false},
 	{"draining", whileDraining, true},
 	{"after the takeover", afterTakeover, false},
+	{"renewing the fence", []string{setFence, setFence}, false},
 	{"disconnecting clients", []string{"CLIENT KILL TYPE"}, true},
 }
 

@@ -87,7 +87,8 @@ func (g *commandGate) forward(client net.Conn, addr string) {
 }
 
 // forwardRequests returns when either side closes the connection, or after it has forwarded a held
-// command. It relies on a cluster sending its short administrative commands one at a time.
+// command. It relies on a cluster sending its short administrative commands one at a time, and
+// treats a pipeline as one command.
 func (g *commandGate) forwardRequests(client, server net.Conn) (held *heldCommand) {
 	buffer, name := make([]byte, 16<<10), ""
 	for held == nil {

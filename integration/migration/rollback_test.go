@@ -192,7 +192,6 @@ var rollbackSteps = []faultStep{
 	{"catching up with the fenced cluster", []string{"REPLICAOF 127", "REPLICAOF 127"}, true},
 	{"detaching", []string{"REPLICAOF NO ONE"}, false},
 	{"lifting the fence", []string{liftFence}, true},
-	{"saving the settings", []string{liftFence, "CONFIG REWRITE"}, false},
 	{"recording the epoch", []string{"FUNCTION LOAD"}, false},
 }
 

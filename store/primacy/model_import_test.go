@@ -311,7 +311,7 @@ var actionNames = [...]string{
 	primacy.Drain: "Drain", primacy.WriteEpoch: "WriteEpoch", primacy.FenceRedis: "FenceRedis",
 	primacy.UnfenceRedis: "UnfenceRedis", primacy.Reverse: "Reverse", primacy.Detach: "Detach",
 	primacy.Redirect: "Redirect", primacy.Advertise: "Advertise", primacy.Disconnect: "Disconnect",
-	primacy.CheckEpoch: "CheckEpoch",
+	primacy.CheckEpoch: "CheckEpoch", primacy.DisconnectStragglers: "DisconnectStragglers",
 }
 
 func (w importWorld) continueRound(i side, to importMoves) {
@@ -390,7 +390,7 @@ func (w *importWorld) execute(i side, action primacy.Action) bool {
 			w.broken = staleRedirect
 		}
 		w.sentinels = holder
-	case primacy.Advertise, primacy.Disconnect: // neither changes which side clients use
+	case primacy.Advertise, primacy.Disconnect, primacy.DisconnectStragglers: // none changes which side clients use
 	}
 	return true
 }

@@ -17,7 +17,8 @@ const (
 type Source struct {
 	Epoch   uint64 // 0 if Redis has no record
 	Holder  Holder
-	Fenced  bool // the master rejects writes, because it is fenced or is a Replica
+	Fenced  bool // the master accepts no writes, because it is fenced or is a Replica
+	Paused  bool // the fence still pauses writes instead of rejecting them; see Disconnect
 	Replica bool // the master has been made a replica of this cluster
 }
 
@@ -63,8 +64,8 @@ func (s *State) keepFenced(o Source) []Action {
 	case unrecorded && s.Forced:
 		s.Epoch = max(s.Epoch, o.Epoch+1)
 	case unrecorded: // WriteEpoch fails if the other cluster is in service, which raises an alert
-	case o.Fenced && s.Confirmed:
-		return []Action{Redirect}
+	case o.Fenced && s.Confirmed && !o.Paused:
+		return []Action{Redirect, DisconnectStragglers}
 	case o.Fenced:
 		return []Action{FenceRedis, Redirect, Disconnect}
 	}

@@ -36,7 +36,8 @@ const (
 	// WriteEpoch records the epoch and its holder on Redis. It fails if Redis has recorded a higher
 	// epoch, or the same epoch with another holder.
 	WriteEpoch
-	// FenceRedis makes all Redis servers reject writes.
+	// FenceRedis makes all Redis servers stop accepting writes. During a cutover, the master pauses
+	// writes instead of rejecting them.
 	FenceRedis
 	// CheckEpoch fails unless Redis still has the record that WriteEpoch wrote. Another importer
 	// can replace the record until the fence is set.
@@ -52,8 +53,11 @@ const (
 	// Advertise points the Sentinels at this cluster's current master, but only if they already
 	// name one of its nodes.
 	Advertise
-	// Disconnect closes the connections of Redis's clients.
+	// Disconnect closes the connections of Redis's clients. From then on, the fence rejects writes.
 	Disconnect
+	// DisconnectStragglers closes the connections of applications that have returned to the fenced
+	// master, because some libraries look for a new master only when their connection closes.
+	DisconnectStragglers
 )
 
 // Errors returned by Step.

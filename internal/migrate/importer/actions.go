@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,21 +15,6 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store/primacy"
 )
-
-// A Redis master rejects writes while it has fewer replicas than min-replicas-to-write, so the
-// fence is a value that no server reaches. These spellings of the directives work in all versions.
-const (
-	minReplicas   = "min-slaves-to-write"
-	maxLag        = "min-slaves-max-lag"
-	fenceReplicas = "1000"
-)
-
-// fenceLag returns the min-replicas-max-lag of this cluster's fences. Any positive value works, so
-// it is derived from the cluster ID and shows who set a fence.
-func (m *Importer) fenceLag() string {
-	const base = 1_000_000_000
-	return strconv.Itoa(base + int(crc32.ChecksumIEEE([]byte(m.cfg.Cluster.ID()))%base))
-}
 
 // redisServer is an element of primacy.Peer.Servers: a server that a cutover fences, and the
 // settings to restore when the fence is lifted.
@@ -62,16 +46,26 @@ type heldServer struct {
 
 // execute executes actions in order, and stops at the first one that fails on the master.
 func (r *redisContact) execute(ctx context.Context, s *primacy.State, actions []primacy.Action) error {
+	var redirectErr error
 	for _, a := range actions {
-		if a != primacy.Redirect && a != primacy.Advertise && r.held == nil {
+		needsHold := a != primacy.Redirect && a != primacy.Advertise && a != primacy.DisconnectStragglers
+		if needsHold && r.held == nil {
 			if err := r.hold(ctx, s); err != nil {
 				return err
 			}
 		}
-		if err := r.executeOne(ctx, s, a); err != nil {
+
+		err := r.executeOne(ctx, s, a)
+		if a == primacy.Redirect { // a faulty Sentinel must not keep clients waiting on Redis
+			redirectErr = err
+		} else if err != nil {
 			return err
 		}
 	}
+	if redirectErr != nil {
+		return redirectErr
+	}
+
 	// A replica or a Sentinel that is down must not block a change of primary. It only delays the
 	// last step, because the cluster has to remember the server until its fence is lifted.
 	if !slices.Contains(actions, primacy.UnfenceRedis) {
@@ -105,6 +99,8 @@ func (r *redisContact) executeOne(ctx context.Context, s *primacy.State, a prima
 		return r.redirect(ctx, s, a)
 	case primacy.Disconnect:
 		return r.disconnect(ctx, s)
+	case primacy.DisconnectStragglers:
+		return r.disconnectStragglers(ctx, s)
 	}
 	return nil
 }
@@ -162,96 +158,6 @@ func (m *Importer) connectExclusively(ctx context.Context, addr string, exclusiv
 	return c, nil
 }
 
-// pauseMillis is how long Redis delays writes during a cutover. It exceeds catchUpTimeout, so that
-// clients see a delay rather than errors.
-const pauseMillis = "4000"
-
-// fence fences the replicas first, so that a Sentinel failover cannot produce a writable master.
-func (r *redisContact) fence(ctx context.Context, s *primacy.State) error {
-	if s.Peer.Limits&primacy.NoFence != 0 {
-		return nil
-	}
-	for i, h := range slices.Backward(r.held) {
-		if i == 0 && s.Phase == primacy.Promoting && !s.Forced && s.Peer.Kind.Streams() {
-			if _, err := h.Do(ctx, "CLIENT", "PAUSE", pauseMillis, "WRITE"); err != nil {
-				return err
-			}
-			if err := r.m.catchUp(ctx, h.Client); err != nil {
-				return err
-			}
-		}
-		if err := r.configure(ctx, h, fenceReplicas, r.m.fenceLag(), "accept"); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// unfence lifts the fences, the master's last.
-func (r *redisContact) unfence(ctx context.Context, s *primacy.State) error {
-	if s.Peer.Limits&primacy.NoFence != 0 {
-		return nil
-	}
-	fenced := map[string]bool{}
-	for _, h := range r.held {
-		now, err := readSettings(ctx, h.Client, h.addr)
-		if err != nil {
-			return fmt.Errorf("%s: %w", h.addr, err)
-		}
-		fenced[h.addr] = now.replicas == fenceReplicas || now.lag == r.m.fenceLag() // possibly half set
-	}
-	// A cluster records its epoch before it sets a fence, so this check covers all fences above.
-	if s.Peer.Limits&primacy.NoEpoch == 0 {
-		if _, holder, err := r.readEpoch(ctx, r.held[0].Client); err != nil || holder == primacy.HeldByOther {
-			return cmp.Or(err, errors.New("another cluster is taking over from the Redis server"))
-		}
-	}
-	for _, h := range slices.Backward(r.held) {
-		var err error
-		if fenced[h.addr] {
-			err = r.configure(ctx, h, h.replicas, h.lag, "reject")
-		} else { // an interrupted attempt may have lifted the fence without saving the change
-			err = r.save(ctx, h, h.replicas, "reject")
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return unpause(ctx, r.held[0].Client)
-}
-
-// configure sets the two directives of the fence and saves them.
-func (r *redisContact) configure(ctx context.Context, h heldServer, replicas, lag, afterRestart string) error {
-	for _, setting := range [][2]string{{minReplicas, replicas}, {maxLag, lag}} {
-		if _, err := h.Do(ctx, "CONFIG", "SET", setting[0], setting[1]); err != nil {
-			return fmt.Errorf("%s: %w", h.addr, err)
-		}
-	}
-	return r.save(ctx, h, replicas, afterRestart)
-}
-
-// save rewrites a server's config file. If the server cannot, save records a warning. afterRestart
-// is what the server may then do with writes.
-func (r *redisContact) save(ctx context.Context, h heldServer, replicas, afterRestart string) error {
-	_, err := h.Do(ctx, "CONFIG", "REWRITE")
-	if !respclient.IsReply(err) {
-		return err
-	}
-	r.m.cfg.Logger.Warn("CONFIG REWRITE failed on a Redis server", "addr", h.addr, "min-replicas-to-write", replicas, "err", err)
-	r.warnings = append(r.warnings, fmt.Sprintf(
-		"CONFIG REWRITE failed on %s (%v), so it may %s writes after a restart: set min-replicas-to-write %s in its configuration",
-		h.addr, err, afterRestart, replicas))
-	return nil
-}
-
-// unpause ends CLIENT PAUSE. Redis before 6.2 lacks the command, and is never paused.
-func unpause(ctx context.Context, c *respclient.Client) error {
-	if _, err := c.Do(ctx, "CLIENT", "UNPAUSE"); !respclient.IsReply(err) {
-		return err
-	}
-	return nil
-}
-
 // drain waits for the master's last writes, and checks that it has remained the master.
 func (r *redisContact) drain(ctx context.Context, s *primacy.State) error {
 	if !s.Peer.Kind.Streams() {
@@ -266,20 +172,6 @@ func (r *redisContact) drain(ctx context.Context, s *primacy.State) error {
 		}
 	}
 	return nil
-}
-
-func (r *redisContact) disconnect(ctx context.Context, s *primacy.State) error {
-	if s.Peer.Limits&primacy.NoFence != 0 {
-		return nil
-	}
-	for _, h := range r.held {
-		for _, kind := range []string{"normal", "pubsub"} {
-			if _, err := h.Do(ctx, "CLIENT", "KILL", "TYPE", kind); err != nil {
-				return fmt.Errorf("%s: %w", h.addr, err)
-			}
-		}
-	}
-	return unpause(ctx, r.held[0].Client)
 }
 
 const (
@@ -369,6 +261,7 @@ func awaitAOF(ctx context.Context, h heldServer) error {
 // detach makes the master stop replicating. Writes stay paused until unfence has saved the server's
 // configuration, because a restart would otherwise turn it into a replica again and discard them.
 func (r *redisContact) detach(ctx context.Context) error {
+	const pauseMillis = "4000"
 	if _, err := r.held[0].Do(ctx, "CLIENT", "PAUSE", pauseMillis, "WRITE"); err != nil {
 		return err
 	}

@@ -238,7 +238,7 @@ func (m *Importer) reconcile(ctx context.Context, c *contact) error {
 	return err
 }
 
-// catchUpTimeout limits how long the peer may reject writes while its stream is drained.
+// catchUpTimeout limits how long the peer may block writes while its stream is drained.
 const catchUpTimeout = 3 * time.Second
 
 // catchUp waits until everything that the peer has streamed so far is applied.

@@ -71,7 +71,7 @@ func (m *Importer) pollRedis(ctx context.Context, s *primacy.State) *contact {
 
 // findReopened returns the servers that the cutover fenced but that are now unfenced masters. Any
 // server can become one by restarting from its original config file, regardless of which master the
-// Sentinels report.
+// Sentinels report. The result includes masters that are only paused, whose fence is incomplete.
 func (m *Importer) findReopened(ctx context.Context, s *primacy.State) (addrs []string) {
 	servers := serversOf(s.Peer)
 	if s.Phase != primacy.Primary || len(servers) < 2 || s.Peer.Limits&primacy.NoFence != 0 {
@@ -88,8 +88,8 @@ func (m *Importer) findReopened(ctx context.Context, s *primacy.State) (addrs []
 		defer c.Close()
 		info, err := c.Info(ctx, "default")
 		if err == nil && upstreamOf(info) == "" && !isHoldfast(info) {
-			replicas, err := c.Setting(ctx, minReplicas)
-			reopened[i] = err == nil && replicas != fenceReplicas
+			settings, err := readSettings(ctx, c, servers[i].addr)
+			reopened[i] = err == nil && (settings.replicas != fenceReplicas || settings.paused())
 		}
 		return err
 	})
@@ -129,6 +129,7 @@ func (r *redisContact) observe(ctx context.Context, s *primacy.State) (err error
 		o.Epoch, o.Holder, err = r.readEpoch(ctx, r.master)
 	}
 	o.Fenced = settings.replicas == fenceReplicas || upstreamOf(r.info) != ""
+	o.Paused = settings.paused()
 	if settings.lag == r.m.fenceLag() && o.Fenced && o.Epoch == 0 { // a restart can lose the record but keep the fence
 		o.Holder = primacy.HeldBySelf
 	}

@@ -147,6 +147,20 @@ func (s *sentinel) refresh(ctx context.Context) error {
 	return nil
 }
 
+// condemns reports whether the Sentinel is replacing the master at addr, or is about to.
+func (s *sentinel) condemns(ctx context.Context, addr string) bool {
+	reply, err := s.Do(ctx, "SENTINEL", "MASTER", s.name)
+	if err != nil {
+		return false
+	}
+
+	// The leader of a failover names the new master, but describes the old one until it is done.
+	fields := fieldsOf(reply)
+	described := net.JoinHostPort(string(fields["ip"].Bytes()), string(fields["port"].Bytes()))
+	flags := string(fields["flags"].Bytes())
+	return described == addr && (strings.Contains(flags, "o_down") || strings.Contains(flags, "failover_in_progress"))
+}
+
 // list returns the addresses of the master's REPLICAS or SENTINELS. If healthy is set, it omits
 // those that are down.
 func (s *sentinel) list(ctx context.Context, what string, healthy bool) (addrs []string, err error) {
