@@ -121,6 +121,7 @@ type FSM struct {
 	time      *clusterClock
 	applied   watermark
 	applying  atomic.Uint64 // index of the entry being applied, or of the last one applied
+	restored  atomic.Uint64 // index of the last snapshot restored; set before applied advances
 	level     atomic.Uint64 // the cluster's apply level
 	stats     fsmStats
 	meter     loadMeter

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/sys/wake"
@@ -53,9 +54,12 @@ func (p *Proposer) opened(f *proposal, term uint64) {
 	wake.Notify(p.expireNow)
 }
 
-// StepDown closes the gate immediately. Queued requests are rejected. Requests that were handed to
-// Raft are completed as in doubt, unless the FSM has started applying them. The next Establish
-// reopens the gate.
+// StepDown closes the gate immediately and rejects the queued requests. The next Establish reopens
+// the gate.
+//
+// Requests that were handed to Raft are decided by the next leader's log: they are executed if it
+// contains their entry, and rejected if it does not. They are in doubt only if this node has not
+// found out after ProposerConfig.ResolveTimeout, or when Abandon is called.
 func (p *Proposer) StepDown() {
 	p.mu.Lock()
 	left := p.closeGateLocked()
@@ -64,6 +68,10 @@ func (p *Proposer) StepDown() {
 		switch {
 		case !f.sched.sent: // Run will notice the new epoch and reject the proposal
 			inFlight = append(inFlight, f)
+		case p.resolvable(f):
+			p.mu.unresolved = append(p.mu.unresolved, f)
+			f.sched.timer.Stop()
+			f.sched.timer = p.cfg.Timeouts.AfterFunc(p.cfg.ResolveTimeout, func() { p.fail(f, command.InDoubt) })
 		case f.abandon():
 			f.sched.timer.Stop()
 			left.inFlight = append(left.inFlight, f)
@@ -71,7 +79,39 @@ func (p *Proposer) StepDown() {
 	}
 	p.mu.inFlight = inFlight
 	p.mu.Unlock()
+
 	p.failLeftovers(left)
+}
+
+// Abandon marks the requests that StepDown left unresolved as in doubt. Call it when this node
+// cannot expect to hear from the next leader.
+func (p *Proposer) Abandon() {
+	p.mu.Lock()
+	unresolved := slices.Clone(p.mu.unresolved)
+	p.mu.Unlock()
+
+	for _, f := range unresolved {
+		p.fail(f, command.InDoubt)
+	}
+}
+
+// resolvable reports whether f waits for the next leader's log after leadership is lost. Internal
+// operations do not, because their callers can safely repeat them.
+func (p *Proposer) resolvable(f *proposal) bool { return f.hasRequests && p.cfg.ResolveTimeout > 0 }
+
+// resolve returns the outcome of a proposal that Raft appended at index before it lost leadership.
+// The result applies only if the FSM has not claimed the proposal in the meantime.
+func (p *Proposer) resolve(ctx context.Context, index uint64) command.Outcome {
+	ctx, cancel := p.cfg.Timeouts.WithTimeout(ctx, p.cfg.ResolveTimeout)
+	defer cancel()
+
+	// A snapshot does not tell which entries it contains.
+	if p.cfg.FSM.WaitApplied(ctx, index) != nil || p.cfg.FSM.restored.Load() >= index {
+		return command.InDoubt
+	}
+
+	// Raft never moves an entry to another index, and a different entry is committed at this one.
+	return command.Rejected
 }
 
 // closeGate closes the gate and rejects queued requests. It does nothing if epoch is no longer

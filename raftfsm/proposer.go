@@ -62,7 +62,10 @@ type ProposerConfig struct {
 	// Timeout is the time after which a proposal is considered in doubt, since Raft's futures may
 	// never resolve. The default is 5 s.
 	Timeout time.Duration
-	// Timeouts is the clock that measures Timeout; nil means real time.
+	// ResolveTimeout is how long requests in flight wait for their outcome after leadership is
+	// lost; see Proposer.StepDown. If it is zero, they are in doubt immediately.
+	ResolveTimeout time.Duration
+	// Timeouts is the clock that measures both timeouts; nil means real time.
 	Timeouts *clock.Pausable
 	// Alone, if set, reports whether this node is the only one that can become the master. In that
 	// case, proposals never time out, no matter how slow the disk is.
@@ -126,6 +129,8 @@ type Proposer struct {
 		inFlight  []*proposal
 		pause     *pause // nil unless paused
 
+		unresolved []*proposal // proposals that were in flight at a StepDown
+
 		requestsFirst bool // the last entry had no space for the next request
 		heavyNext     bool // the next entry is filled from the heavy parts
 		turns         turns
@@ -163,8 +168,9 @@ func random64() uint64 {
 // Submit queues the requests of b, which must not be empty, without waiting for Raft. Each request
 // is completed exactly once, with one of these outcomes:
 //   - Replied, if it was executed.
-//   - Rejected, if this node is not the established master or loses leadership before sending it.
-//   - InDoubt, if this node loses leadership after sending it.
+//   - Rejected, if this node is not the established master, or loses leadership and knows that the
+//     request will never be committed. The reply is then resp.ErrReadOnly.
+//   - InDoubt, if this node cannot find out in time whether the request was committed.
 func (p *Proposer) Submit(b *command.Batch) {
 	b.Start()
 	all := part{batch: b, to: len(b.Requests), total: len(b.Requests)}
@@ -223,7 +229,7 @@ func (p *Proposer) isUnknown(c *command.Call) bool {
 func (p *Proposer) Run(ctx context.Context) error {
 	for {
 		if next := p.next(); next != nil {
-			p.propose(next)
+			p.propose(ctx, next)
 			continue
 		}
 		if !wake.Wait(ctx, p.wake) {
@@ -231,6 +237,7 @@ func (p *Proposer) Run(ctx context.Context) error {
 			p.mu.closed = true
 			p.mu.Unlock()
 			p.StepDown()
+			p.Abandon()
 			return nil
 		}
 	}
@@ -285,7 +292,7 @@ func (p *Proposer) next() *proposal {
 }
 
 // propose hands a proposal to Raft and starts a goroutine that waits for the result.
-func (p *Proposer) propose(f *proposal) {
+func (p *Proposer) propose(ctx context.Context, f *proposal) {
 	p.dropDisconnected(f)
 	p.dropThrottled(f)
 	keys := p.evict(f)
@@ -309,7 +316,7 @@ func (p *Proposer) propose(f *proposal) {
 		wait = 0 // no enqueue timeout
 	}
 	future := p.cfg.Applier.Apply(data, wait)
-	go p.await(f, future)
+	go p.await(ctx, f, future)
 }
 
 // encode returns the log entry for f, including the eviction of the given keys. Raft takes
@@ -447,12 +454,14 @@ func (p *Proposer) onTimeout(f *proposal) {
 }
 
 func (p *Proposer) removeLocked(f *proposal) {
-	p.mu.inFlight = slices.DeleteFunc(p.mu.inFlight, func(x *proposal) bool { return x == f })
+	same := func(x *proposal) bool { return x == f }
+	p.mu.inFlight = slices.DeleteFunc(p.mu.inFlight, same)
+	p.mu.unresolved = slices.DeleteFunc(p.mu.unresolved, same)
 }
 
 // await waits for Raft's result and fails f if the FSM did not apply it. If Raft never resolves the
 // future, this goroutine outlives Run.
-func (p *Proposer) await(f *proposal, future raft.ApplyFuture) {
+func (p *Proposer) await(ctx context.Context, f *proposal, future raft.ApplyFuture) {
 	err := future.Error()
 	if err == nil {
 		// Normally the FSM has already completed the proposal. If not, the FSM has halted or did
@@ -462,7 +471,14 @@ func (p *Proposer) await(f *proposal, future raft.ApplyFuture) {
 		}
 		return
 	}
-	p.fail(f, outcomeOf(err, future.Index()))
+
+	outcome := outcomeOf(err, future.Index())
+	if errors.Is(err, raft.ErrLeadershipLost) && future.Index() != 0 && p.resolvable(f) {
+		p.closeGate(f.epoch)
+		outcome = p.resolve(ctx, future.Index())
+	}
+
+	p.fail(f, outcome)
 	if !errors.Is(err, raft.ErrEnqueueTimeout) && !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 		p.closeGate(f.epoch)
 	}

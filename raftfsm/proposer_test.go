@@ -185,7 +185,7 @@ func TestTwoEntriesInFlight(t *testing.T) {
 	}
 }
 
-// When leadership is lost, every request completes immediately and exactly once: unsent ones are
+// Without a ResolveTimeout, every request completes immediately and exactly once: unsent ones are
 // rejected, and sent ones are in doubt. Nothing is accepted until the next establishing entry (P5).
 func TestStepDownCompletesEverythingImmediately(t *testing.T) {
 	r := newMaster(t)
@@ -218,6 +218,47 @@ func TestStepDownCompletesEverythingImmediately(t *testing.T) {
 		t.Fatal("the state does not match the outcomes")
 	}
 	wantOutcomes(t, r.submit(set("d", "1")), ok)
+}
+
+// P5, P8: after a step-down, the next leader's log decides the requests in flight. They are in doubt
+// only if this node does not see that log.
+func TestNextLeaderResolvesRequestsInFlight(t *testing.T) {
+	for name, k := range map[string]struct {
+		next func(r *rig)
+		want string
+	}{
+		"committed": {func(r *rig) {
+			r.loop.LoseLeadership(true)
+			r.loop.Release()
+		}, ok},
+		"overwritten": {func(r *rig) {
+			r.loop.LoseLeadership(false)
+			r.loop.Release()
+			r.establish(r.loop.Elect())
+		}, rejected},
+		"covered by a snapshot": {func(r *rig) {
+			r.loop.LoseLeadership(false)
+			leader := newMaster(r.t)
+			leader.submit(set("a", "1"))
+			if err := r.restore(leader.snapshot()); err != nil {
+				r.t.Fatal(err)
+			}
+		}, doubt},
+		"isolated": {func(r *rig) { r.prop.Abandon() }, doubt},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newMaster(t, func(c *raftfsm.ProposerConfig) { c.ResolveTimeout = time.Hour })
+			r.loop.Hold()
+			b := batch(set("a", "1"))
+			r.prop.Submit(b)
+			eventually(t, "the request is in flight", func() bool { return r.loop.Pending() == 1 })
+
+			r.prop.StepDown()
+			k.next(r)
+			waitDone(t, b)
+			wantOutcomes(t, b, k.want)
+		})
+	}
 }
 
 // A batch that spans several entries is executed in order and never has two entries in flight.

@@ -102,6 +102,7 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	if f.cfg.Sink != nil {
 		f.cfg.Sink.Applied(Update{Index: h.index, Term: h.term, SystemChanged: true, Restored: true})
 	}
+	f.restored.Store(h.index)
 	f.applied.advance(h.index)
 	f.cfg.Log.Info("snapshot restored", "index", h.index, "term", h.term)
 	return nil

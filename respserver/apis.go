@@ -94,7 +94,7 @@ func (c *client) Clients() (all []clientapi.Client) {
 
 func (c *client) AwaitReadable() (index uint64, err error) {
 	if !c.state.awaitReadBarrier() {
-		return 0, resp.ErrMasterDown
+		return 0, resp.ErrNoMaster
 	}
 	return c.srv.cfg.Replication.Index(), command.CheckReadable(c.srv.primacy())
 }

@@ -44,8 +44,7 @@ type client struct {
 	current    step
 	blockedFor time.Duration // time that the running command has spent blocked
 
-	misrouted    bool  // the client connected while Role.MistakenForMaster was set
-	disconnect   bool  // a misrouted client received READONLY and must be disconnected
+	refused      bool  // the node could neither serve nor forward a command; see explainRefusal
 	authFailures uint8 // consecutive failed logins; see delayAuthFailure
 }
 
@@ -140,19 +139,14 @@ func (c *client) serve() {
 }
 
 // runPipelines implements serve and reports whether the connection has parked.
-//
-// It loads the node's role before checking whether the pipeline may run. When a node steps down, it
-// closes its connections before publishing its new role. Together, these orderings ensure that a
-// command sent to the master is never served by a replica.
 func (c *client) runPipelines() (parked bool) {
 	for {
 		cmds, err := c.in.rd.ReadPipeline()
 		if err != nil && c.park(err) {
 			return true
 		}
-		if c.srv.cfg.Roles != nil {
-			c.state.role, c.state.adoptionDeadline = c.srv.cfg.Roles.Role(), 0
-		}
+		c.loadRole()
+		c.state.waitDeadline = 0
 		if !c.lc.begin(c.srv.tick.Load()) {
 			return false
 		}
@@ -168,6 +162,23 @@ func (c *client) runPipelines() (parked bool) {
 			return false
 		}
 	}
+}
+
+// loadRole updates the role in which the node serves this connection. Once the node has served it as
+// master, its commands are forwarded regardless of replica-mode, so that it never reads stale data.
+func (c *client) loadRole() {
+	if c.srv.cfg.Roles == nil {
+		return
+	}
+
+	role := c.srv.cfg.Roles.Role()
+	switch {
+	case c.lc.sawMaster.Load():
+		role.Forward = !role.Master
+	case role.Master || role.HandingOver:
+		c.lc.sawMaster.Store(true)
+	}
+	c.state.role = role
 }
 
 func (c *client) handleReadError(err error) {
@@ -209,8 +220,9 @@ func (c *client) runPipeline(cmds []resp.Command) error {
 		return c.replies.err
 	}
 	c.lc.closing = c.lc.closing || c.seg.inDoubt
-	if c.disconnect || c.shouldDrain() {
+	if c.shouldDrain() {
 		c.lc.closing = true
+		c.lc.bits.Or(stateLinger)
 		c.sock.Cork()
 	}
 	return c.replies.flush()
@@ -222,7 +234,7 @@ const closeTimeout = time.Second
 func (c *client) finish() {
 	c.pushes.stop()
 	c.out.Drain(closeTimeout)
-	if (c.disconnect || c.lc.is(stateLinger) || c.srv.drain.active.Load() || c.missedPromotion()) && c.sock.CloseWrite() {
+	if (c.lc.is(stateLinger) || c.lc.draining.Load()) && c.sock.CloseWrite() {
 		c.srv.unregister(c)
 		c.srv.linger(c.sock)
 	}

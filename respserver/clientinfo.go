@@ -17,7 +17,7 @@ type clientInfo struct {
 	db, proto       atomic.Int32
 	last            atomic.Pointer[entry] // most recent command
 	subs            [pubsub.Kinds]atomic.Int32
-	changingMembers atomic.Bool // waiting for a membership change; see WaitDrained
+	changingMembers atomic.Bool // waiting for a membership change; see awaitClosed
 	managesPeer     atomic.Bool // has sent IMPORT or STANDBY; see survivesFence
 	authorized      atomic.Bool
 	authDelayed     atomic.Bool // waiting out the delay after a failed login
@@ -72,10 +72,10 @@ func (k *clientInfo) inTransaction() bool { return k.tx.multi.Load() >= 0 || k.t
 
 // inHandshake reports whether the last command was a connection command such as AUTH or PING. A
 // real command usually follows immediately, and many libraries do not retry it if the connection
-// closes.
+// closes. WAIT shares their ACL category, but ends an exchange.
 func (k *clientInfo) inHandshake() bool {
 	e := k.last.Load()
-	return e != nil && e.spec.ACL().In("connection")
+	return e != nil && e.spec.ACL().In("connection") && e.spec.Group != "generic"
 }
 
 func (k *clientInfo) class() clientapi.Class {

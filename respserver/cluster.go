@@ -31,16 +31,21 @@ func checkSlot(c *client, e *entry, args [][]byte) error {
 		c.runSegment()
 		return redirectToShard(c, slot)
 	}
-	if err != nil || slot == command.NoSlot || c.state.role.ActsAsMaster() && !c.seg.inDoubt || c.replicaMayServe(e) {
+	if err != nil || slot == command.NoSlot || !c.redirects() || c.replicaMayServe(e) {
 		return err
 	}
 	c.runSegment() // finish earlier commands first, because finding the master may block
 	err = c.movedError(slot)
-	if c.state.role = c.srv.cfg.Roles.Role(); c.state.role.ActsAsMaster() {
+	c.loadRole()
+	if !c.redirects() {
 		return nil // this node became master in the meantime
 	}
 	return err
 }
+
+// redirects reports whether the node sends a Redis Cluster client to the master. Forwarding would be
+// correct too, but most libraries would then never learn that the master has changed.
+func (c *client) redirects() bool { return !c.state.role.Master && !c.state.role.HandingOver }
 
 // checkClusterRules rejects commands that Redis Cluster forbids, such as those that access keys by
 // pattern or use a database other than 0.
@@ -110,7 +115,7 @@ func (c *client) redirectReply(s *step) resp.Value {
 	}
 	text := resp.Error(s.reply.Bytes())
 	moved := text == resp.ErrSlotMoving && c.srv.slotMap() != nil
-	if !moved && (!s.rejected || text != resp.ErrReadOnly && text != resp.ErrMasterDown) {
+	if !moved && (!s.rejected || text != resp.ErrReadOnly && text != resp.ErrNoMaster) {
 		return s.reply
 	}
 	slot := command.NoSlot
@@ -138,18 +143,8 @@ func isRedirect(err error) bool {
 }
 
 // survivesStepDown reports whether the connection may stay open when the node stops being master.
-// Redis Cluster clients can stay connected because MOVED redirects them. There are three
-// exceptions:
-//   - A READONLY client could read older data than it has already seen.
-//   - A blocked command might never return.
-//   - A caching client would miss invalidations if the node is partitioned, so it may stay
-//     connected only during a handover.
+// Redis replicas can replicate from any node, and MOVED redirects Redis Cluster clients unless they
+// have sent READONLY or are blocked.
 func (c *client) survivesStepDown() bool {
-	if c.info.psync.Load() != nil { // Redis replicas can replicate from any node
-		return true
-	}
-	if !c.cluster || c.info.readOnly.Load() || c.lc.is(stateBlocked) {
-		return false
-	}
-	return c.pushes.inbox.Load() == nil || c.srv.drain.active.Load()
+	return c.info.psync.Load() != nil || c.cluster && !c.info.readOnly.Load() && !c.lc.is(stateBlocked)
 }

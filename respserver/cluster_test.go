@@ -232,23 +232,16 @@ func TestClusterClientsStayConnectedOnStepDown(t *testing.T) {
 	stays.want("MULTI", "OK")
 	stays.want("SET foo 2", "QUEUED")
 	stays.want("EXEC", movedFoo)
-	clients.StartDrain()
-	stays.want("SET foo 2", movedFoo)
-	clients.dial(t).want("GET foo", "1") // new connections are served too
-	if !clients.WaitDrained(t.Context(), quietPeriod, nil) {
-		t.Error("the drain waits for clients that may stay connected")
-	}
-	reads.wantClosed()
-	other.wantClosed()
-	clients.StopDrain()
 	blocked := clients.dial(t)
-	blocked.want("SET foo 3", movedFoo)
 	blocked.send("DEBUG SLEEP 1000")
 	eventually(t, "a connection is blocked", func() bool { return clients.Stats().Blocked == 1 })
-	clients.CloseClients()
+
+	clients.node.setRole(topology.Role{LinkUp: true, Forward: true})
+	clients.DrainMasterClients(canceledContext(), 0, quietPeriod)
+	reads.wantClosed()
+	other.wantClosed()
 	blocked.wantAll("OK")
 	blocked.wantClosed()
-	clients.node.setRole(topology.Role{LinkUp: true})
 	stays.want("GET foo", movedFoo)
 }
 
@@ -319,7 +312,7 @@ func TestClusterClientsDoNotBlockOnFormerMaster(t *testing.T) {
 	p.send("BLPOP k 0")
 	w.awaitHeld(t, 1)
 	w.role.Store(&topology.Role{})
-	w.CloseClients()
+	w.DrainMasterClients(t.Context(), 0, quietPeriod)
 	w.loop.Release()
 	p.wantClosed()
 }

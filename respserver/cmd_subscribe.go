@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/frontend/infoapi"
+	"github.com/holdfast/holdfast/internal/redis/glob"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store/slotmap"
@@ -88,11 +89,37 @@ func (k *topicKind) subscribe(c *client, args [][]byte) resp.Value {
 		sub.Subscribe(k.Kind, string(name))
 		k.confirm(c, k.add, bulkCopy(name))
 	}
+	k.greet(c, args[1:])
 	if k.Kind == pubsub.ToShard && !c.srv.slotMap().Serves(slotmap.SlotOf(args[1])) { // it has just moved
 		dropMovedChannels(c)
 	}
 	c.pushes.unregistered = c.srv.cfg.Registered != nil
 	return resp.None
+}
+
+// greet sends Config.Greeting through the first of the new subscriptions that matches its channel.
+func (k *topicKind) greet(c *client, names [][]byte) {
+	g := &c.srv.cfg.Greeting
+	if g.Payloads == nil {
+		return
+	}
+
+	for _, name := range names {
+		var header []string
+		switch {
+		case k.Kind == pubsub.ToPattern && glob.Match(name, g.Channel):
+			header = []string{k.message, string(name), g.Channel}
+		case k.Kind == pubsub.ToChannel && string(name) == g.Channel:
+			header = []string{k.message, g.Channel}
+		default:
+			continue
+		}
+
+		for _, payload := range g.Payloads(c.Secure()) {
+			c.replies.writeMessage([]byte(payload), header...)
+		}
+		return
+	}
 }
 
 // awaitRegistered waits until scripts count the client's subscriptions. It is called before the

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
 )
@@ -54,8 +53,9 @@ func waitCommand(c *client, args [][]byte) resp.Value {
 
 // waitReply returns the reply to WAIT or WAITAOF. As with other blocking commands, there is none if
 // the connection closes during the wait, so that libraries retry instead of reporting an error.
+// A drain is the exception: without a reply, Redisson would also repeat the preceding write.
 func (c *client) waitReply(err error, reply resp.Value) resp.Value {
-	if c.lc.closing {
+	if c.lc.closing && !c.lc.draining.Load() {
 		return resp.None
 	}
 	return resp.ErrOr(err, reply)
@@ -89,29 +89,27 @@ func waitAOF(c *client, args [][]byte) resp.Value {
 	return c.waitReply(err, resp.Array(resp.One, resp.Int(n)))
 }
 
-// writtenIndex returns a log index that covers all of a client's completed writes.
-func (s *Server) writtenIndex(role *topology.Role) (index uint64) {
-	index = s.cfg.Replication.Index()
-	if role.Forward {
+// writtenIndex returns a log index that covers all completed writes, whether they were executed on
+// this node or forwarded.
+func (s *Server) writtenIndex() uint64 {
+	index := s.cfg.Replication.Index()
+	if s.cfg.Forwarder != nil {
 		index = max(index, s.cfg.Forwarder.Written())
 	}
 	return index
 }
 
-// ackCount returns the number of replicas whose log has reached the given index. A forwarding node
-// queries the master and returns 0 if the query fails.
-func (s *Server) ackCount(ctx context.Context, role *topology.Role, index uint64) (n int64) {
-	if role.Forward {
-		n, err := s.cfg.Forwarder.Acknowledged(ctx, index)
-		if err != nil {
-			return 0
-		}
-		return n
+// ackCount returns the number of replicas that have acknowledged the given index. It uses the
+// current role, because the master may have changed since the write. Any other node queries the
+// master and returns 0 if the query fails.
+func (s *Server) ackCount(ctx context.Context, index uint64) int64 {
+	if s.cfg.Forwarder == nil || s.cfg.Roles.Role().Master {
+		return s.cfg.Replication.CountAcked(index)
 	}
-	for _, p := range topology.Reachable(s.cfg.Replication) {
-		if p.Acked >= index {
-			n++
-		}
+
+	n, err := s.cfg.Forwarder.Acknowledged(ctx, index)
+	if err != nil {
+		return 0
 	}
 	return n
 }
@@ -132,9 +130,9 @@ func waitFor(c *client, want int64, timeout []byte, notMaster error) (n int64, r
 func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, rejection error) {
 	index := uint64(0) // stays 0 if the client has not written
 	if c.seg.wrote {
-		index = c.srv.writtenIndex(&c.state.role)
+		index = c.srv.writtenIndex()
 	}
-	acknowledged := func() int64 { return c.srv.ackCount(c.lc.ctx, &c.state.role, index) }
+	acknowledged := func() int64 { return c.srv.ackCount(c.lc.ctx, index) }
 	if n = acknowledged(); n >= want || c.inExec() {
 		return n, nil
 	}
@@ -159,7 +157,7 @@ func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, rejec
 	for n < want {
 		select {
 		case <-poll.C:
-			n = acknowledged()
+			n = max(n, acknowledged()) // a new master starts counting from zero
 			interval = nextPoll(interval, now()-started)
 			poll.Reset(interval)
 		case <-expired:

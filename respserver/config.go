@@ -47,7 +47,7 @@ type Config struct {
 	// ReadBarrier returns nil once the local state includes every write that the master had
 	// acknowledged before the call. It defaults to Confirm, which is equivalent on the master.
 	ReadBarrier Confirmer
-	Forwarder   Forwarder // required if Role.Forward can be set
+	Forwarder   Forwarder // required unless the node is always the master
 	Data        Data
 	Roles       topology.Roles
 	Replication topology.Replication
@@ -62,6 +62,7 @@ type Config struct {
 	Info        infoapi.Source
 	Hub         *pubsub.Hub // required for SUBSCRIBE
 	Messages    Messages    // required for PUBLISH; nil if Hub's messages do not come from the log
+	Greeting    Greeting    // optional
 	// Registered, if not nil, blocks until scripts can see the subscriptions made so far.
 	Registered func(ctx context.Context)
 	// Tracking is the table that a notify.Invalidator updates. If nil, the server creates its own
@@ -101,6 +102,9 @@ type Config struct {
 	// before its connection is closed. It is a backstop, and should exceed the timeouts of those
 	// operations.
 	CommandTimeout time.Duration
+	// LoadingWait is how long a pipeline waits for a forwarding node to catch up before its commands
+	// are rejected with LOADING.
+	LoadingWait time.Duration
 	// Timeouts is the clock for CommandTimeout and other log-related timeouts. Nil means real time.
 	Timeouts *clock.Pausable
 	// WriteTimeout is how long a client may leave pending replies unread before it is disconnected.
@@ -123,6 +127,15 @@ type Config struct {
 
 	Clock clock.Clock  // defaults to the system clock
 	Log   *slog.Logger // nil disables logging
+}
+
+// Greeting describes messages that a client receives whenever it subscribes to Channel, directly or
+// by pattern. Other subscribers do not receive them.
+type Greeting struct {
+	Channel string
+	// Payloads returns one payload per message. It is called once the subscription is in effect, and
+	// must not block. tls is true for a TLS client.
+	Payloads func(tls bool) []string
 }
 
 // RuntimeConfig holds the parameters that can change while the server runs.

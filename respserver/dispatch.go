@@ -1,8 +1,6 @@
 package respserver
 
 import (
-	"errors"
-
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
@@ -17,6 +15,7 @@ func (c *client) handle(args [][]byte) {
 		args = e.spec.Do.Prepare(args, c.srv.runtimeConfig().AllChannels)
 	}
 	if err == nil {
+		c.awaitLoaded(e)
 		err = runPrechecks(c, e, args)
 	}
 	if err != nil {
@@ -143,37 +142,15 @@ func (c *client) reject(e *entry, err error, muted bool) {
 	if c.tx != nil {
 		c.tx.abort(err)
 	}
-	c.disconnect = c.disconnect || c.misrouted && errors.Is(err, resp.ErrReadOnly)
 	if e != nil && e.isExec {
 		c.endTransaction()
 		if !isRedirect(err) {
 			err = resp.ExecAborted(err)
 		}
 	}
-	reply := c.explainRejection(resp.Err(err))
+	reply := c.explainRefusal(resp.Err(err))
 	c.srv.activity.CountError(resp.Error(reply.Bytes()))
 	c.sendReply(reply, muted)
-}
-
-// explainRejection returns the reply to a command that was not executed. Lower layers reject with
-// READONLY whenever they cannot add a command to the log, but a master must never send that error,
-// because clients would conclude that it is a replica. On other nodes, the cause of an outage is
-// appended to READONLY and MASTERDOWN, which is safe because clients match only on the prefix.
-func (c *client) explainRejection(reply resp.Value) resp.Value {
-	if !reply.IsError() {
-		return reply
-	}
-	text := resp.Error(reply.Bytes())
-	if text == resp.ErrReadOnly && !c.lc.is(stateClosing) && c.state.confirmedRole().Master {
-		return resp.Err(resp.ErrNotProposed)
-	}
-	if c.srv.cfg.Outage == nil || text != resp.ErrReadOnly && text != resp.ErrMasterDown {
-		return reply
-	}
-	if why := c.srv.cfg.Outage(); why != "" {
-		return resp.Err(text + " " + resp.Error(why))
-	}
-	return reply
 }
 
 // sendReply writes v in command order: immediately, or after the replies of the pending segment.
@@ -192,8 +169,13 @@ func (c *client) runLocal(s *step) {
 	if !prompt && !c.runSegmentBefore(s.call.entry, s.muted) {
 		return
 	}
-	if v := c.callLocal(s); v.Kind() != resp.KindNone {
-		c.sendReply(v, s.muted)
+
+	switch reply := c.callLocal(s); {
+	case isInDoubt(reply):
+		c.runSegment()
+		c.endInDoubt(s, reply)
+	case reply.Kind() != resp.KindNone:
+		c.sendReply(c.explainRefusal(reply), s.muted)
 	}
 	c.replies.sendDeferred()
 }

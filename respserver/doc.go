@@ -12,8 +12,8 @@
 //   - apis.go presents a connection to the packages in internal/frontend that implement the
 //     commands that observe or administer. stats.go reports executed commands to them.
 //   - pushes.go delivers Pub/Sub messages, MONITOR output and invalidations.
-//   - eviction.go closes clients that use too many resources. drain.go drains connections during a
-//     handover.
+//   - eviction.go closes clients that use too many resources. drain.go drains connections after a
+//     role change, and unavailable.go closes those that the node cannot serve.
 //
 // # Pipelines and segments
 //

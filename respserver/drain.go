@@ -3,6 +3,8 @@ package respserver
 import (
 	"context"
 	"math"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/frontend/clientconn"
@@ -10,32 +12,66 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// During a handover, clients must reconnect to the new master. To avoid losing commands, the node
-// closes each connection right after a reply. Most clients wait for a reply before they send the
-// next command, so no command is in flight at that point. A promoted replica disconnects its
-// clients in the same way.
+// Some libraries look for the master again only when their connection closes, so a node disconnects
+// its clients after a role change. To avoid losing commands, it drains the connections: it closes
+// each one in the same packet as a reply, or once it has been idle for a quiet period. Most clients
+// wait for a reply before they send the next command, so no command is in flight at that point.
 
 const drainPolls = 4
 
-// StartDrain starts draining connections. A connection is closed as soon as all its commands are
-// answered, unless it has an open transaction or watched keys, or has just sent a handshake command
-// such as AUTH. New connections are accepted and put on hold. Redis Cluster clients are still
-// served where possible; see DrainClusterClients.
-func (s *Server) StartDrain() {
-	s.mu.Lock()
-	s.mu.hold = true
-	s.mu.Unlock()
-	s.drain.active.Store(true)
+// DrainEagerClients drains the connections that must be gone before a new master is announced. It
+// returns when none is left or ctx is canceled. seen is an earlier result of IdleTimes, or nil.
+//
+// go-redis closes its connections as soon as it learns of a new master, even those in use, and does
+// not retry the transactions that this interrupts. It is the only library that needs this treatment,
+// which would make Jedis fail commands. Holdfast's own links to other clusters leave early too.
+func (s *Server) DrainEagerClients(ctx context.Context, quiet time.Duration, seen IdleTimes) {
+	s.awaitClosed(ctx, quiet, seen, func(c *client) bool {
+		eager := strings.HasPrefix(c.info.attrs().libName, "go-redis") || c.info.survivesFence()
+		return eager && !c.survivesStepDown()
+	})
 }
 
-// WaitDrained closes connections that have been idle for the quiet period. It returns true once all
-// connections are closed, or false if ctx is canceled. It does not wait for held connections, or
-// for connections running a membership change, which itself waits for the handover. seen is an
-// earlier result of IdleTimes, or nil.
-func (s *Server) WaitDrained(ctx context.Context, quiet time.Duration, seen IdleTimes) bool {
-	return s.awaitClosed(ctx, quiet, seen, func(c *client) bool {
-		return !c.survivesStepDown() || s.drain.clusterClients.Load() && c.info.psync.Load() == nil && !c.info.managesPeer.Load()
+// DrainMasterClients drains the connections of clients that still consider this replica the master.
+// It first gives them the grace period to leave on their own. Connections that are still open when
+// ctx is canceled are closed after their in-flight commands.
+func (s *Server) DrainMasterClients(ctx context.Context, grace, quiet time.Duration) {
+	seen, until := s.IdleTimes(), now()+grace
+	for now() < until && ctx.Err() == nil && slices.ContainsFunc(s.clients(), (*client).missedDemotion) {
+		clock.Sleep(ctx, quiet/drainPolls)
+	}
+	s.drain(ctx, quiet, seen, (*client).missedDemotion)
+}
+
+// missedDemotion reports whether the client considers this node the master, although it no longer
+// is, and has no other way to find out.
+func (c *client) missedDemotion() bool {
+	role := c.srv.cfg.Roles.Role()
+	return c.lc.sawMaster.Load() && !role.Master && !role.HandingOver && !c.survivesStepDown()
+}
+
+// CloseMasterOnly is like CloseClients for the connections that a deposed master cannot serve by
+// forwarding: caching clients, which may have missed invalidations, and links to other clusters.
+func (s *Server) CloseMasterOnly() {
+	s.CloseCaching()
+	s.closeIf(func(c *client) bool { return c.info.survivesFence() && !c.survivesStepDown() })
+}
+
+// CloseWaiting is like CloseClients for the clients that would otherwise wait on an isolated node:
+// those that consider it the master and, if it forwards commands, subscribers and blocked clients.
+func (s *Server) CloseWaiting() {
+	forwards := s.cfg.Roles.Role().Forward
+	s.closeIf(func(c *client) bool {
+		waiting := c.info.subscribed() || c.lc.is(stateBlocked) && c.info.psync.Load() == nil
+		return c.missedDemotion() || forwards && waiting
 	})
+}
+
+// DrainAll stops serving new connections and drains those of all applications. Call it before the
+// server stops. It returns when none is left or ctx is canceled.
+func (s *Server) DrainAll(ctx context.Context, quiet time.Duration) {
+	s.stopping.Store(true)
+	s.awaitClosed(ctx, quiet, nil, func(c *client) bool { return !c.info.survivesFence() })
 }
 
 // DrainReplicaClients drains the connections of clients that still consider this master a replica.
@@ -49,11 +85,15 @@ func (s *Server) DrainReplicaClients(ctx context.Context, quiet time.Duration) {
 			seen[c] = idleTime{t.pipelines, t.since - quiet}
 		}
 	}
-	if s.awaitClosed(ctx, quiet, seen, (*client).missedPromotion) {
-		return
-	}
+	s.drain(ctx, quiet, seen, (*client).missedPromotion)
+}
+
+// drain is like awaitClosed, but finally closes the remaining connections after their in-flight
+// commands.
+func (s *Server) drain(ctx context.Context, quiet time.Duration, seen IdleTimes, match func(*client) bool) {
+	s.awaitClosed(ctx, quiet, seen, match)
 	for _, c := range s.clients() {
-		if c.missedPromotion() {
+		if match(c) {
 			c.lc.closeLingering()
 		}
 	}
@@ -83,16 +123,14 @@ func (c *client) missedPromotion() bool {
 		c.srv.cfg.Roles.Role().Master && c.srv.primacy().Writable() && !c.info.survivesFence()
 }
 
-// awaitClosed closes the matching connections as they become idle. It returns true once none is
-// left, or false if ctx is canceled.
-func (s *Server) awaitClosed(ctx context.Context, quiet time.Duration, seen IdleTimes, match func(*client) bool) bool {
+// awaitClosed drains the matching connections until none is left or ctx is canceled. It does not
+// wait for a connection that is running a membership change, which itself waits for the handover.
+func (s *Server) awaitClosed(ctx context.Context, quiet time.Duration, seen IdleTimes, match func(*client) bool) {
 	for {
 		var left int
-		if seen, left = s.closeIdle(seen, quiet, match); left == 0 {
-			return true
-		}
-		if !clock.Sleep(ctx, quiet/drainPolls) {
-			return false
+		seen, left = s.closeIdle(seen, quiet, match)
+		if left == 0 || !clock.Sleep(ctx, quiet/drainPolls) {
+			return
 		}
 	}
 }
@@ -102,7 +140,7 @@ func (s *Server) awaitClosed(ctx context.Context, quiet time.Duration, seen Idle
 // commands until then.
 const clusterQuietPeriod = 300 * time.Millisecond
 
-// DrainClusterClients drains the Redis Cluster clients that StartDrain leaves connected. Call it
+// DrainClusterClients drains the Redis Cluster clients after a handover. Call it
 // before the node stops. Commands are answered with MOVED, and a connection is closed once it has
 // sent a command and then gone idle. The call returns when all connections are closed or ctx is
 // canceled.
@@ -112,9 +150,7 @@ func (s *Server) DrainClusterClients(ctx context.Context) {
 		t.since = math.MaxInt64 // the client has not been redirected yet
 		seen[c] = t
 	}
-	s.drain.clusterClients.Store(true)
-	s.drain.active.Store(true)
-	s.WaitDrained(ctx, clusterQuietPeriod, seen)
+	s.awaitClosed(ctx, clusterQuietPeriod, seen, func(c *client) bool { return c.cluster && !c.info.survivesFence() })
 }
 
 // IdleTimes records when each connection became idle.
@@ -125,7 +161,7 @@ type idleTime struct {
 	since     time.Duration
 }
 
-// IdleTimes returns a baseline for WaitDrained. Each connection counts as idle from the time of
+// IdleTimes returns a baseline for a drain. Each connection counts as idle from the time of
 // this call until it starts a pipeline.
 func (s *Server) IdleTimes() IdleTimes {
 	seen, at := make(IdleTimes), now()
@@ -146,6 +182,7 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration, match func(*clie
 		if !match(c) {
 			continue
 		}
+		c.lc.draining.Store(true)
 		if !c.info.changingMembers.Load() {
 			left++
 		}
@@ -168,44 +205,16 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration, match func(*clie
 	return next, left
 }
 
-// shouldDrain reports whether the connection must close once its pending replies are sent.
+// shouldDrain reports whether the connection must close once its pending replies are sent. It never
+// closes inside MULTI, because a library that reconnects would run the remaining commands on their
+// own.
 func (c *client) shouldDrain() bool {
-	draining := c.srv.drain.active.Load() && !c.survivesStepDown() || c.missedPromotion()
+	if c.refused {
+		return c.tx == nil
+	}
+
+	draining := c.lc.draining.Load() && (!c.survivesStepDown() || c.srv.stopping.Load()) || c.missedPromotion()
 	return draining && !c.info.inTransaction() && !c.info.inHandshake() && c.in.rd.Buffered() == 0 && !c.sock.HasUnread()
-}
-
-// CloseHeld closes the connections held since StartDrain without executing any of their commands.
-// Later connections are served normally.
-func (s *Server) CloseHeld() {
-	s.mu.Lock()
-	held := s.mu.held
-	s.mu.hold, s.mu.held = false, nil
-	s.mu.Unlock()
-	for _, sock := range held {
-		s.tasks.conns.Go(func() {
-			if sock.CloseWrite() {
-				s.linger(sock)
-			}
-			sock.Close()
-		})
-	}
-}
-
-// StopDrain undoes StartDrain.
-func (s *Server) StopDrain() {
-	s.drain.active.Store(false)
-	s.CloseHeld()
-}
-
-// holdIfDraining puts a new connection on hold during a drain. It returns false if there is no
-// drain.
-func (s *Server) holdIfDraining(sock *clientconn.Socket) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.hold {
-		s.mu.held = append(s.mu.held, sock)
-	}
-	return s.mu.hold
 }
 
 // linger discards input after CloseWrite until the client disconnects, LingerTimeout expires or the

@@ -9,6 +9,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -19,6 +20,21 @@ import (
 
 const quietPeriod = 20 * time.Millisecond
 
+func canceledContext() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
+// startDrain marks the current connections for draining, but closes no idle ones.
+func (r *testServer) startDrain() { r.DrainAll(canceledContext(), time.Hour) }
+
+// drained drains all connections and reports whether none was left before ctx was done.
+func (r *testServer) drained(ctx context.Context) bool {
+	r.DrainAll(ctx, quietPeriod)
+	return ctx.Err() == nil
+}
+
 // P8: During a drain, busy connections are closed after their reply and idle ones without delay.
 func TestDrainClosesAfterReplies(t *testing.T) {
 	t.Parallel()
@@ -28,9 +44,9 @@ func TestDrainClosesAfterReplies(t *testing.T) {
 	r.node.setHold(true)
 	busy.send("SET a 1")
 	r.node.awaitHeld(t)
-	r.StartDrain()
+	r.startDrain()
 	gone := make(chan bool, 1)
-	go func() { gone <- r.WaitDrained(t.Context(), quietPeriod, nil) }()
+	go func() { gone <- r.drained(t.Context()) }()
 	idle.wantClosed()
 	select {
 	case <-gone:
@@ -55,7 +71,7 @@ func TestDrainAnswersReceivedCommands(t *testing.T) {
 	r.node.awaitHeld(t)
 	p.send("SET a 2")
 	eventually(t, "the command has arrived", p.arrived)
-	r.StartDrain()
+	r.startDrain()
 	r.node.setHold(false)
 	r.node.release(command.Replied)
 	p.wantAll("OK", "OK")
@@ -76,7 +92,7 @@ func TestDrainAnswersReadAheadCommands(t *testing.T) {
 	other := r.dial(t)
 	other.want("PING", "PONG")
 	p.send("SET a 2")
-	r.StartDrain()
+	r.startDrain()
 	other.send("CLIENT UNBLOCK 1")
 	other.wantAll(":1")
 	p.wantAll(":0", "OK")
@@ -94,10 +110,10 @@ func TestDrainLetsSlowReadersFinish(t *testing.T) {
 		p.send("GET a")
 	}
 	eventually(t, "all commands are executed", func() bool { return r.Stats().Commands == times+1 && r.Stats().Buffers.Pending > 0 })
-	r.StartDrain()
+	r.startDrain()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*quietPeriod)
 	defer cancel()
-	if r.WaitDrained(ctx, quietPeriod, r.IdleTimes()) {
+	if r.drained(ctx) {
 		t.Error("the connection was closed before its replies were sent")
 	}
 	for i := range times {
@@ -106,7 +122,7 @@ func TestDrainLetsSlowReadersFinish(t *testing.T) {
 			t.Fatalf("reply %d: %d bytes, %v", i, len(v.Bytes()), err)
 		}
 	}
-	if !r.WaitDrained(t.Context(), quietPeriod, nil) {
+	if !r.drained(t.Context()) {
 		t.Error("the drain did not complete")
 	}
 	p.wantClosed()
@@ -121,10 +137,10 @@ func TestDrainWaitsForTransactions(t *testing.T) {
 			r := start(t)
 			p := r.dial(t)
 			p.want(first, "OK")
-			r.StartDrain()
+			r.startDrain()
 			ctx, cancel := context.WithTimeout(t.Context(), 5*quietPeriod)
 			defer cancel()
-			if r.WaitDrained(ctx, quietPeriod, r.IdleTimes()) {
+			if r.drained(ctx) {
 				t.Error("the connection was closed")
 			}
 			if first != "MULTI" {
@@ -137,35 +153,85 @@ func TestDrainWaitsForTransactions(t *testing.T) {
 	}
 }
 
-// Connections accepted during a drain are held, and none of their commands is executed. After the
-// drain, clients are served normally.
-func TestDrainHoldsNewConnections(t *testing.T) {
+// A stopping node executes nothing for new connections.
+func TestDrainAllTurnsAwayNewConnections(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	r.StartDrain()
-	p := r.dial(t)
-	p.send("SET a 1")
-	r.dial(t)
-	eventually(t, "the first connection is held", func() bool { return r.Stats().Received == 2 })
-	if _, err := p.tryRead(5 * quietPeriod); !errors.Is(err, context.DeadlineExceeded) && !timedOut(err) {
-		t.Errorf("a held connection got a reply: %v", err)
+	r.startDrain()
+	r.dial(t).wantClosed()
+}
+
+// P8: only go-redis is disconnected before a new master is announced.
+func TestOnlyEagerClientsLeaveBeforeAnnouncement(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	eager, jedis, unnamed := r.dial(t), r.dial(t), r.dial(t)
+	eager.want("CLIENT SETINFO LIB-NAME go-redis(,go1.26)", "OK")
+	jedis.want("CLIENT SETINFO LIB-NAME jedis", "OK")
+	unnamed.want("PING", "PONG")
+
+	r.node.setRole(topology.Role{Forward: true, HandingOver: true})
+	r.DrainEagerClients(t.Context(), quietPeriod, nil)
+	eager.wantClosed()
+	for range 2 {
+		jedis.want("SET a 1", "OK")
+		unnamed.want("SET a 1", "OK")
 	}
-	if !r.WaitDrained(t.Context(), quietPeriod, nil) {
-		t.Error("the drain waits for held connections")
+}
+
+// P2, P8: a former master forwards the commands of its clients until it has drained them, even if it
+// serves new clients from its own state.
+func TestFormerMasterForwardsUntilDrained(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	early := r.dial(t)
+	early.want("PING", "PONG")
+
+	r.node.setRole(topology.Role{LinkUp: true})
+	early.want("SET a 1", "OK")
+	early.want("GET a", "1")
+	if views := r.node.views.Load(); views != 0 {
+		t.Errorf("%d local reads for a client of the master", views)
 	}
-	r.CloseHeld()
-	p.wantClosed()
-	if n := len(r.node.batchSizes()); n != 0 {
-		t.Errorf("%d batches were executed", n)
-	}
+
 	late := r.dial(t)
-	late.want("PING", "PONG")
-	late.want("SET a 1", "OK")
-	late.wantClosed()
-	r.StopDrain()
-	p = r.dial(t)
-	p.want("SET a 1", "OK")
-	p.want("GET a", "1")
+	late.want("GET a", "1")
+	r.DrainMasterClients(t.Context(), 0, quietPeriod)
+	early.wantClosed()
+	late.want("GET a", "1")
+}
+
+// P8: a drain that runs out of time still answers WAIT, because the preceding write was executed.
+func TestDrainAnswersWait(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	r.node.twoReplicas(1)
+	p := r.dial(t)
+	p.send("SET a 1", "WAIT 2 0")
+	p.wantAll("OK")
+
+	r.node.setRole(topology.Role{LinkUp: true})
+	r.DrainMasterClients(canceledContext(), 0, quietPeriod)
+	p.wantAll(":1")
+	p.wantClosed()
+}
+
+// P8: an isolated node disconnects the clients that would wait for it without sending anything.
+func TestIsolatedNodeClosesWaitingClients(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	ofMaster := r.dial(t)
+	ofMaster.want("PING", "PONG")
+
+	r.node.setRole(topology.Role{Forward: true, Isolated: true})
+	subscriber, monitoring := r.dial(t), r.dial(t)
+	subscriber.want("SUBSCRIBE a", "[subscribe a :1]")
+	monitoring.want("PING", "PONG")
+
+	r.CloseWaiting()
+	ofMaster.wantClosed()
+	subscriber.wantClosed()
+	monitoring.want("PING", "PONG")
 }
 
 // P8: A client that sends AUTH, HELLO, SELECT or PING is about to send a real command, so the
@@ -176,7 +242,7 @@ func TestDrainWaitsForCommandAfterHandshake(t *testing.T) {
 	p, silent := r.dial(t), r.dial(t)
 	p.want("PING", "PONG")
 	silent.want("PING", "PONG")
-	r.StartDrain()
+	r.startDrain()
 	for _, first := range []struct{ line, reply string }{
 		{"PING", "PONG"}, {"SELECT 1", "OK"}, {"CLIENT SETNAME me", "OK"}, {"ECHO a", "a"}, {"AUTH default any", "OK"},
 	} {
@@ -185,35 +251,22 @@ func TestDrainWaitsForCommandAfterHandshake(t *testing.T) {
 	p.want("SET a 1", "OK")
 	p.wantClosed()
 	silent.want("PING", "PONG")
-	if !r.WaitDrained(t.Context(), quietPeriod, nil) {
+	if !r.drained(t.Context()) {
 		t.Error("the drain did not complete")
 	}
 	silent.wantClosed()
 }
 
 // P8: Drained clients see EOF rather than a reset, even if they are in the middle of sending a
-// command or were put on hold with unread input. Such commands are not executed, and the server
-// does not wait for these clients.
+// command. Such commands are not executed, and the server does not wait for these clients.
 func TestDrainedClientsSeeNoReset(t *testing.T) {
 	t.Parallel()
 	r := start(t, func(c *respserver.Config) { c.LingerTimeout = time.Hour })
 	idle := r.dial(t)
 	idle.want("PING", "PONG")
-	r.StartDrain()
-	held := r.dial(t)
-	held.send("AUTH secret")
-	r.dial(t)
-	eventually(t, "the second connection is held", func() bool { return r.Stats().Received == 3 })
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	if !r.WaitDrained(ctx, quietPeriod, r.IdleTimes()) {
-		t.Fatal("the drain did not complete")
-	}
-	r.CloseHeld()
-	for name, p := range map[string]*peer{"idle": idle, "held": held} {
-		if err := p.expectEOF(); err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
+	r.DrainAll(t.Context(), quietPeriod)
+	if err := idle.expectEOF(); err != nil {
+		t.Error(err)
 	}
 	if n := len(r.node.batchSizes()); n != 0 {
 		t.Errorf("%d batches were executed", n)
@@ -344,9 +397,10 @@ func TestForwardingNodeWithoutMaster(t *testing.T) {
 	t.Parallel()
 	r := start(t, withForwarding(fakeForwarder{errNotMaster, errNotMaster}))
 	p := r.dial(t)
-	if got := p.do("WATCH a"); !strings.HasPrefix(got, "!MASTERDOWN") {
-		t.Errorf("WATCH returned %s", got)
-	}
+	p.want("WATCH a", noMaster)
+	p.wantClosed()
+
+	p = r.dial(t)
 	p.want("SET a 1", "OK")
 	p.want("WAIT 1 10", ":0")
 	r.node.setRole(topology.Role{Forward: true, HandingOver: true})
@@ -355,26 +409,49 @@ func TestForwardingNodeWithoutMaster(t *testing.T) {
 	}
 }
 
-// P8: A proxy that has not noticed a failover routes clients to the former master. The node
-// disconnects those clients after their first READONLY error so that they rediscover the master.
-// All commands already sent are answered.
-func TestClientsOfTheFormerMasterAreClosed(t *testing.T) {
+// P8: a node that can neither serve nor forward a command answers the rest of the pipeline and then
+// closes the connection, so that the client looks for the master again.
+func TestRefusalClosesTheConnection(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	r.node.setRole(topology.Role{MistakenForMaster: true})
-	reader, writer, pooled := r.dial(t), r.dial(t), r.dial(t)
+	r.node.setRole(topology.Role{LinkUp: true})
+	reader, writer, tx := r.dial(t), r.dial(t), r.dial(t)
 	reader.want("GET a", "null")
-	pooled.want("PING", "PONG")
+
 	writer.send("SET a 1", "GET a", "PING")
 	writer.wantAll(readOnly, "null", "PONG")
 	writer.wantClosed()
+
+	tx.want("MULTI", "OK")
+	tx.want("SET a 1", readOnly)
+	tx.want("GET a", "QUEUED")
+	tx.want("EXEC", execAbort)
+	tx.wantClosed()
+
 	reader.want("GET a", "null")
-	r.node.setRole(topology.Role{})
-	late := r.dial(t)
-	late.want("SET a 1", readOnly)
-	late.want("SET a 1", readOnly)
-	pooled.want("SET a 1", readOnly)
-	pooled.wantClosed()
+	r.node.setRole(topology.Role{Loading: true})
+	reader.want("GET a", loading)
+	reader.wantClosed()
+}
+
+// P8: commands wait for a forwarding node to catch up, unless the node is isolated.
+func TestCommandsWaitForLoading(t *testing.T) {
+	t.Parallel()
+	for want, next := range map[string]topology.Role{
+		"OK":    {Forward: true},
+		loading: {Forward: true, Loading: true, Isolated: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := startInMemory(t, func(c *respserver.Config) { c.LoadingWait = time.Hour })
+			r.node.setRole(topology.Role{Forward: true, Loading: true})
+			p := r.dial(t)
+			p.send("SET a 1")
+			synctest.Wait()
+
+			r.node.setRole(next)
+			p.wantAll(want)
+		})
+	}
 }
 
 // P8: a promoted replica closes each connection at a point where no command fails, and keeps those

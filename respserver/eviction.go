@@ -38,8 +38,8 @@ type sharedLimits struct {
 
 	localReplies atomic.Int64 // total memory in all localBudgets
 
-	http, memory, unread, maxClients, patterns rateLimiter
-	purge                                      rateLimiter // for MEMORY PURGE
+	http, memory, unread, maxClients, patterns, inDoubt rateLimiter
+	purge                                               rateLimiter // for MEMORY PURGE
 }
 
 // evictForRequests disconnects clients until request memory is somewhat below the budget, starting

@@ -65,7 +65,7 @@ func TestExecWithReadsIsARead(t *testing.T) {
 	r.node.setRole(topology.Role{Master: true})
 	r.node.loseTerm(errNotMaster)
 	p.send(lines...)
-	p.wantAll(append(slices.Clone(replies[:4]), masterDown)...)
+	p.wantAll(append(slices.Clone(replies[:4]), noMaster)...)
 }
 
 // Replies of local commands appear in command order, and local commands do not run if the
@@ -203,14 +203,14 @@ func TestQueueIsBoundedAndCopied(t *testing.T) {
 	p.want("EXEC", execTooBig)
 }
 
-// An EXEC that is in doubt gets a single INDOUBT reply.
+// An EXEC that is in doubt gets no reply.
 func TestExecInDoubt(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	r.node.setOutcome(command.InDoubt)
 	p.send("MULTI", "SET a 1", "PING", "EXEC")
-	p.wantAll("OK", "QUEUED", "QUEUED", inDoubt)
+	p.wantAll("OK", "QUEUED", "QUEUED")
 	p.wantClosed()
 }
 

@@ -1,18 +1,14 @@
 package respserver_test
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -23,7 +19,6 @@ const (
 	unanswered writeOutcome = iota // the connection closed first
 	acknowledged
 	rejected
-	unknown
 )
 
 // writeHistory records one client's writes, each to a distinct key, and their outcomes.
@@ -74,46 +69,29 @@ func (d *writeHistory) write(p *peer, name string, rnd *rand.Rand) {
 
 // readReplies reads the replies to one pipeline and reports whether the connection is still usable.
 func (d *writeHistory) readReplies(p *peer, replies int, writes []int) bool {
-	first, ended := len(d.outcomes)-len(writes), false
+	first := len(d.outcomes) - len(writes)
 	for i := range replies {
 		v, err := p.tryRead(testTimeout)
+		if timedOut(err) {
+			d.violation = "the connection stayed open without a reply"
+		}
 		if err != nil {
 			return false
 		}
-		k := slices.Index(writes, i)
-		if k < 0 {
-			continue
-		}
-		got := outcomeOf(v)
-		if ended && got == acknowledged {
-			d.violation = "executed after an unknown outcome: " + formatReply(v)
-		}
-		ended = ended || got == unknown
-		d.outcomes[first+k] = got
-	}
-	if ended {
-		if v, err := p.tryRead(testTimeout); err == nil {
-			d.violation = "got a reply after an unknown outcome: " + formatReply(v)
-		} else if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() {
-			d.violation = "the connection stayed open after an unknown outcome"
-		}
-	}
-	return !ended
-}
 
-func outcomeOf(v resp.Value) writeOutcome {
-	switch text := string(v.Bytes()); {
-	case !v.IsError():
-		return acknowledged
-	case strings.HasPrefix(text, "INDOUBT "):
-		return unknown
-	default:
-		return rejected
+		switch k := slices.Index(writes, i); {
+		case k < 0:
+		case v.IsError():
+			d.outcomes[first+k] = rejected
+		default:
+			d.outcomes[first+k] = acknowledged
+		}
 	}
+	return true
 }
 
 // Under random leadership and log faults, acknowledged writes persist and rejected writes never
-// happen. After an unknown outcome, the connection executes nothing more and is closed.
+// happen. After an unknown outcome, the connection is closed.
 func TestWriteOutcomesAreAccurateUnderFaults(t *testing.T) {
 	t.Parallel()
 	rounds := 12
@@ -168,8 +146,8 @@ func TestWriteOutcomesAreAccurateUnderFaults(t *testing.T) {
 		}
 		_ = checker.conn.Close()
 	}
-	t.Logf("done %d, rejected %d, in doubt %d, unanswered %d", counts[acknowledged], counts[rejected], counts[unknown], counts[unanswered])
-	if counts[acknowledged] == 0 || counts[unknown] == 0 {
+	t.Logf("done %d, rejected %d, unanswered %d", counts[acknowledged], counts[rejected], counts[unanswered])
+	if counts[acknowledged] == 0 || counts[unanswered] == 0 {
 		t.Errorf("outcomes %v: the faults affected no client", counts)
 	}
 }

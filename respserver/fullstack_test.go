@@ -169,14 +169,14 @@ func (w *fullStack) establish(tb testing.TB) {
 	w.role.Store(&topology.Role{Master: true})
 }
 
-// stepDown follows the same sequence as a real node that loses leadership.
+// stepDown follows the same sequence as a real node that is cut off from the majority.
 func (w *fullStack) stepDown() {
 	w.resumeTimeouts() // waiters can no longer be canceled through the log
-	w.CloseClients()
 	w.proposer.StepDown()
 	w.waits.Deposed()
 	w.role.Store(&topology.Role{})
-	w.CloseClients()
+	w.CloseMasterOnly()
+	w.CloseWaiting()
 }
 
 // reelect makes the node master of a new term.
@@ -207,8 +207,6 @@ func TestLeadershipLossWithEntryInFlight(t *testing.T) {
 			p.send("SET a new", "GET a", "NOSUCH", "INCR n", "MULTI", "SET b 1", "EXEC", "KEYS *", "SET late 1", "PING")
 			w.awaitHeld(t, 1)
 			w.loop.LoseLeadership(committed)
-			p.wantAll(inDoubt, inDoubt, "!ERR unknown command 'NOSUCH', with args beginning with: ", inDoubt, "OK", "QUEUED", inDoubt,
-				readOnly, readOnly, readOnly)
 			p.wantClosed()
 			w.stepDown()
 			w.loop.Release()
@@ -245,7 +243,6 @@ func TestStepDownCompletesAllRequests(t *testing.T) {
 	}
 	eventually(t, "the other requests are queued", func() bool { return w.proposer.Stats().Queued == len(unsent) })
 	w.stepDown()
-	sent.wantAll(inDoubt, inDoubt)
 	sent.wantClosed()
 	for _, p := range unsent {
 		p.wantAll(readOnly, readOnly, "OK", "QUEUED", readOnly)
@@ -256,8 +253,8 @@ func TestStepDownCompletesAllRequests(t *testing.T) {
 	}
 	w.loop.Release()
 	eventually(t, "no connection is left", func() bool { return w.Stats().Connected == 0 })
+	w.dial(t).want("SET a 1", readOnly)
 	replica := w.dial(t)
-	replica.want("SET a 1", readOnly)
 	replica.want("GET unsent", "null")
 	replica.want("ROLE", "[slave  :0 connect :0]")
 	w.reelect(t)
@@ -265,8 +262,8 @@ func TestStepDownCompletesAllRequests(t *testing.T) {
 	replica.wantClosed() // ROLE has told this client that the node is a replica
 }
 
-// When Raft definitively rejects an entry, its commands are rejected in order, later commands do
-// not overtake them, and the connection stays open.
+// When Raft definitively rejects an entry, its commands are resubmitted, and later commands do not
+// overtake them.
 func TestRaftRejectionsAreDefinite(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]error{"the queue is full": raft.ErrEnqueueTimeout, "a transfer is in progress": raft.ErrLeadershipTransferInProgress} {
@@ -276,11 +273,11 @@ func TestRaftRejectionsAreDefinite(t *testing.T) {
 			p := w.dial(t)
 			w.loop.Fail(fault)
 			p.send("SET a 1", "GET a", "WATCH a", "MULTI", "INCR b", "GET b", "EXEC")
-			p.wantAll(notProposed, notProposed, "OK", "OK", "QUEUED", "QUEUED", "[:1 1]")
-			p.want("GET a", "null")
+			p.wantAll("OK", "1", "OK", "OK", "QUEUED", "QUEUED", "[:1 1]")
+			p.want("DEL a", ":1")
 			w.loop.Fail(fault)
 			p.send("KEYS *", "MULTI", "INCR b", "SELECT 3", "EXEC", "GET b")
-			p.wantAll("[b]", "OK", "QUEUED", "QUEUED", notProposed, "1")
+			p.wantAll("[b]", "OK", "QUEUED", "QUEUED", "[:2 OK]", "null")
 		})
 	}
 }
@@ -300,7 +297,7 @@ func TestDroppedEntriesTimeOut(t *testing.T) {
 	p.send("SELECT 2", "SET a 1", "ECHO x", "CLIENT REPLY OFF", "SET b 1")
 	<-dropping.dropped
 	w.resumeTimeouts()
-	p.wantAll("OK", inDoubtTimeout, "x", notProposed, notProposed)
+	p.wantAll("OK")
 	p.wantClosed()
 }
 
@@ -342,7 +339,7 @@ func TestTransactionInDoubtRunsNoLocals(t *testing.T) {
 	w.awaitHeld(t, 1)
 	other := w.dial(t)
 	w.loop.LoseLeadership(false)
-	p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "QUEUED", inDoubt)
+	p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "QUEUED")
 	p.wantClosed()
 	if got := other.do("CLIENT LIST"); strings.Contains(got, "renamed") {
 		t.Error(got)
@@ -416,5 +413,5 @@ func TestErrorsIncludeOutageReason(t *testing.T) {
 	p := w.dial(t)
 	p.want("SET k 1", readOnly)
 	why.Store(new("NO MASTER for 42 s."))
-	p.want("SET k 1", readOnly+" NO MASTER for 42 s.")
+	r.dial(t).want("SET k 1", readOnly+" NO MASTER for 42 s.")
 }

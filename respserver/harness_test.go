@@ -91,6 +91,15 @@ func (n *fakeNode) Replicas() []topology.ReplicaState {
 	return n.mu.replicas
 }
 
+func (n *fakeNode) CountAcked(index uint64) (count int64) {
+	for _, replica := range topology.Reachable(n) {
+		if replica.Acked >= index {
+			count++
+		}
+	}
+	return count
+}
+
 func (n *fakeNode) Rewrite() error { return errors.New("The server is running without a config file") }
 
 func (n *fakeNode) Match(patterns []string, work *glob.Work) []config.Setting {
@@ -213,7 +222,11 @@ func (n *fakeNode) end(b *command.Batch, outcome command.Outcome) {
 	for i := range len(b.Requests) {
 		switch outcome {
 		case command.Rejected:
-			b.Complete(i, command.Rejected, resp.Err(resp.ErrReadOnly))
+			why := resp.ErrReadOnly
+			if b.Resubmitted {
+				why = resp.ErrNoMaster
+			}
+			b.Complete(i, command.Rejected, resp.Err(why))
 		case command.InDoubt:
 			b.Complete(i, command.InDoubt, resp.Err(resp.ErrInDoubt))
 		default:

@@ -114,8 +114,8 @@ func TestParkedConnectionsClose(t *testing.T) {
 	eventually(t, "both connections park", func() bool { return r.ParkIdle() == 2 })
 	_ = leaving.conn.Close()
 	eventually(t, "the client is unregistered", func() bool { return r.Stats().Connected == 1 })
-	r.StartDrain()
-	if !r.WaitDrained(t.Context(), quietPeriod, nil) {
+	r.startDrain()
+	if !r.drained(t.Context()) {
 		t.Error("the drain did not finish")
 	}
 	drained.wantClosed()

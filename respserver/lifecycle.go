@@ -38,6 +38,8 @@ type lifecycle struct {
 	wake       chan wakeup // wakes a blocked command
 	asleep     atomic.Bool // the connection's goroutine is inside the sleep method
 	sawReplica atomic.Bool // the client considers this node a replica; see missedPromotion
+	sawMaster  atomic.Bool // the client considers this node the master; see missedDemotion
+	draining   atomic.Bool // close after the next reply that ends an exchange; see shouldDrain
 	sleepMu    sync.Mutex  // makes interrupting a read atomic with checking the reason to do so
 
 	// closing is true if the connection will close without running any more commands. It is owned

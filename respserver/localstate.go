@@ -14,9 +14,9 @@ type localState struct {
 	srv  *Server
 	lc   *lifecycle
 	role topology.Role // the node's role at the start of the pipeline
-	// adoptionDeadline is when the pipeline stops waiting for released slots, or 0 if it has not
-	// waited yet.
-	adoptionDeadline time.Duration
+	// waitDeadline is when the pipeline stops waiting for released slots or for the node to catch up,
+	// or 0 if it has not waited yet.
+	waitDeadline time.Duration
 }
 
 // isLinearizable reports whether reads must reflect every write that the master has acknowledged.

@@ -118,13 +118,12 @@ func checkLoading(c *client, _ *entry, _ [][]byte) error {
 	return resp.ErrLoading
 }
 
-// checkInDoubt rejects every command that follows an in-doubt command. The error tells the client
-// that the later command was not executed.
+// checkInDoubt rejects every command that follows an in-doubt command, which it could overtake.
 func checkInDoubt(c *client, _ *entry, _ [][]byte) error {
 	if !c.seg.inDoubt {
 		return nil
 	}
-	return resp.ErrReadOnly
+	return resp.ErrNoMaster
 }
 
 // checkReplica rejects writes unless the node is the master or forwards to it. Every node accepts

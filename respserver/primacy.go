@@ -28,6 +28,8 @@ func (c *client) ReportedRole() (r topology.Role, leader bool, state *primacy.St
 	state = c.srv.primacy() // after the confirmation, so that it includes any committed fence
 	if !r.Master || !state.Writable() {
 		c.lc.sawReplica.Store(true)
+	} else {
+		c.lc.sawMaster.Store(true) // the node may have been promoted during this pipeline
 	}
 	if !r.Master || state.Writable() {
 		return r, r.Master, state

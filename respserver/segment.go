@@ -110,10 +110,10 @@ const (
 )
 
 var (
-	errInDoubtReply    = resp.Err(resp.ErrInDoubt)
-	errMasterDownReply = resp.Err(resp.ErrMasterDown)
-	errAbandonedReply  = resp.Err(resp.ErrAbandoned)
-	errLoadingReply    = resp.Err(resp.ErrLoading)
+	errInDoubtReply   = resp.Err(resp.ErrInDoubt)
+	errNoMasterReply  = resp.Err(resp.ErrNoMaster)
+	errAbandonedReply = resp.Err(resp.ErrAbandoned)
+	errLoadingReply   = resp.Err(resp.ErrLoading)
 )
 
 func (g *segment) add(s *step) {
@@ -262,16 +262,30 @@ func (g *segment) runFrozen() {
 	}
 }
 
-// submit submits steps[from:] as one batch and waits for it to complete.
+// submit executes steps[from:] and waits for them to complete. If this node turns out to have been
+// deposed, the steps that it has not executed are passed on to the next master. They are always the
+// last ones, because the Proposer executes nothing after a request that it has rejected.
 func (g *segment) submit(from int) {
 	g.track.remember(g.steps[from:])
+	g.submitBatch(from, false)
+
+	for i := from; i < len(g.steps) && !g.inDoubt; i++ {
+		if s := &g.steps[i]; s.rejected && isError(s.reply, resp.ErrReadOnly) {
+			g.submitBatch(i, true)
+			return
+		}
+	}
+}
+
+// submitBatch submits steps[from:] as one batch and waits for it to complete.
+func (g *segment) submitBatch(from int, again bool) {
 	if g.batch == nil {
 		g.batch = command.NewBatch()
 		g.batch.Abandoned = g.state.lc.sock.HungUp
 		g.batch.Origin = g.id
 	}
 	b := g.batch
-	b.ToMaster = !g.state.role.ActsAsMaster()
+	b.Resubmitted, b.ExpectsMaster, b.Caching = again, g.state.lc.sawMaster.Load(), g.track.on
 	for i := from; i < len(g.steps); i++ {
 		if s := &g.steps[i]; s.kind != stepAnswered {
 			b.Requests = append(b.Requests, s.request())
@@ -419,7 +433,7 @@ func (c *client) runReads() {
 func (c *client) beginReads() bool {
 	g := &c.seg
 	if !c.state.awaitReadBarrier() {
-		g.fail(0, len(g.steps), errMasterDownReply)
+		g.fail(0, len(g.steps), errNoMasterReply)
 		return false
 	}
 	if c.sess.track.on {
@@ -446,7 +460,7 @@ func (c *client) readChunk() {
 	if s := &g.steps[g.cursor.from]; c.state.view(s.call.DB, g.cursor.view) {
 		g.runFrozen()
 	} else {
-		g.fail(g.cursor.from, g.cursor.to, errMasterDownReply)
+		g.fail(g.cursor.from, g.cursor.to, errNoMasterReply)
 	}
 }
 
@@ -492,10 +506,8 @@ func (c *client) encode(from, to int) {
 		if c.cluster {
 			s.reply = c.redirectReply(s)
 		}
-		if s.rejected {
-			s.reply = c.explainRejection(s.reply)
-		}
 		if s.call.entry != nil {
+			s.reply = c.explainRefusal(s.reply)
 			if s.call.Spec.Publishes() {
 				s.reply = c.publishReply(&s.call, s.reply)
 			}
@@ -506,7 +518,10 @@ func (c *client) encode(from, to int) {
 				c.record.RecordSlow(s.call.entry.stats, &s.call.Call, slow)
 			}
 		}
-		if !s.muted {
+		switch {
+		case s.call.entry != nil && isInDoubt(s.reply):
+			c.endInDoubt(s, s.reply)
+		case !s.muted:
 			c.replies.put(s.reply, s.call.entry != nil)
 		}
 		if s.tx != nil {

@@ -21,12 +21,10 @@ import (
 )
 
 const (
-	readOnly       = "!READONLY You can't write against a read only replica."
-	notProposed    = "!TRYAGAIN Not executed: the master could not add the command to its log"
-	inDoubtTimeout = "!INDOUBT timed out waiting for a quorum to commit the command; it may or may not have been executed"
-	inDoubt        = "!INDOUBT leadership was lost during replication; the command may or may not have been executed"
-	masterDown     = "!MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry."
-	loading        = "!LOADING Redis is loading the dataset in memory"
+	readOnly = "!READONLY You can't write against a read only replica."
+	inDoubt  = "!INDOUBT leadership was lost during replication; the command may or may not have been executed"
+	noMaster = "!LOADING This node cannot reach a master. The command was not executed and is safe to retry."
+	loading  = "!LOADING Redis is loading the dataset in memory"
 )
 
 // A pipeline's writes and the short reads between them are submitted as one batch. A read-only
@@ -184,7 +182,7 @@ func TestUnconfirmedReadsFail(t *testing.T) {
 	p := r.dial(t)
 	r.node.loseTerm(errNotMaster)
 	p.send("GET a", "PING", "KEYS *", "WATCH a")
-	p.wantAll(masterDown, "PONG", masterDown, masterDown)
+	p.wantAll(noMaster, "PONG", noMaster, noMaster)
 	r.node.loseTerm(nil)
 	p.want("GET a", "null")
 }
@@ -233,7 +231,7 @@ func TestExpiredKeysAreDeletedBeforeReply(t *testing.T) {
 	p.want("SET c 1 PX 100", "OK")
 	r.node.clock.Advance(200 * time.Millisecond)
 	r.node.setRole(topology.Role{LinkUp: true})
-	p.want("GET c", "null")
+	r.dial(t).want("GET c", "null")
 	if n := r.node.expires.Load(); n != 1 {
 		t.Error("a replica deleted a key")
 	}
@@ -285,38 +283,39 @@ func TestOversizedEntriesAreRejected(t *testing.T) {
 		"OK", tooBig, "QUEUED", execTooBig)
 }
 
-// After an unknown outcome nothing more is submitted. Commands already received are rejected, and
-// the connection closes.
+// After an unknown outcome nothing more is submitted, and the connection closes without a reply.
 func TestInDoubtClosesTheConnection(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
 	r.node.setOutcome(command.InDoubt)
 	p.send("SET a 1", "GET a", "KEYS *", "SET a 2", "PING", "EXEC")
-	p.wantAll(inDoubt, inDoubt, notProposed, notProposed, notProposed, "!EXECABORT Transaction discarded because of: "+readOnly[1:])
 	p.wantClosed()
 	if got := r.node.batchSizes(); len(got) != 1 {
 		t.Errorf("batches %v: something was submitted after INDOUBT", got)
 	}
 }
 
-// A definite rejection by the log leaves the connection open. The error is READONLY only if the
-// node is no longer the master.
-func TestRejectedWritesKeepConnectionOpen(t *testing.T) {
+// P8: commands that a deposed master has not executed are resubmitted for the next master. If there
+// is none, they fail and the connection closes.
+func TestRejectedWritesAreResubmitted(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	p := r.dial(t)
+	r.node.setHold(true)
+	p.send("SET a 1", "GET a")
+	r.node.awaitHeld(t)
+	r.node.setHold(false)
+	r.node.release(command.Rejected)
+	p.wantAll("OK", "1")
+
 	r.node.setOutcome(command.Rejected)
-	p.send("SET a 1", "SET a 2")
-	p.wantAll(notProposed, notProposed)
-	r.node.loseTerm(errNotMaster)
-	p.want("SET a 1", readOnly)
-	r.node.loseTerm(nil)
-	r.node.setOutcome(command.Pending)
-	p.want("GET a", "null")
+	p.send("SET a 2", "SET a 3")
+	p.wantAll(noMaster, noMaster)
+	p.wantClosed()
 }
 
-// When the master steps down, idle connections close immediately, and busy ones after their
+// CloseClients closes idle connections immediately, and busy ones after their
 // in-flight commands complete.
 func TestCloseClientsAnswersInFlightCommands(t *testing.T) {
 	t.Parallel()
@@ -333,8 +332,8 @@ func TestCloseClientsAnswersInFlightCommands(t *testing.T) {
 	r.CloseClients()
 	idle.wantClosed()
 	half.wantClosed()
-	r.node.release(command.InDoubt)
-	busy.wantAll(inDoubt, inDoubt)
+	r.node.release(command.Replied)
+	busy.wantAll("OK", "OK")
 	busy.wantClosed()
 	if got := r.node.batchSizes(); len(got) != 1 {
 		t.Errorf("got batch sizes %v after the close", got)
@@ -356,7 +355,6 @@ func TestStuckCommandsTimeOut(t *testing.T) {
 			r.node.setHold(true)
 			p.send("SET a 1", "PING")
 			r.node.awaitHeld(t)
-			p.wantAll(inDoubt, "PONG")
 			p.wantClosed()
 			r.node.release(command.InDoubt)
 		})
@@ -370,7 +368,7 @@ func TestStuckCommandsTimeOut(t *testing.T) {
 			r.node.mu.stuck = true
 			r.node.mu.Unlock()
 			p.send("GET a")
-			p.wantAll(masterDown)
+			p.wantAll(noMaster)
 			p.wantClosed()
 		})
 	})

@@ -44,15 +44,11 @@ type Server struct {
 		arrived chan struct{}  // wakes housekeep when a client connects
 		lastID  atomic.Int64   // most recently assigned client ID
 	}
-	drain struct {
-		active         atomic.Bool // see StartDrain
-		clusterClients atomic.Bool // see DrainClusterClients
-	}
+	stopping atomic.Bool // new connections are closed; see DrainAll
+
 	mu struct {
 		sync.Mutex
 		clients map[int64]*client
-		hold    bool // new connections are held; see StartDrain
-		held    []*clientconn.Socket
 		serving int // number of active Serve calls
 		// ending is non-nil while the server is stopping, and is closed once it has stopped.
 		ending chan struct{}
@@ -162,10 +158,7 @@ func (s *Server) leave() {
 	s.mu.ending = ending
 	s.mu.Unlock()
 	cancelServe()
-	s.CloseHeld()
-	for _, c := range s.clients() {
-		c.lc.closeAfterReply()
-	}
+	s.CloseClients()
 	t := s.cfg.Timeouts.AfterFunc(stopTimeout, func() {
 		for _, c := range s.clients() {
 			c.lc.close()
@@ -217,15 +210,17 @@ func (s *Server) admit(ctx context.Context, sock *clientconn.Socket, cluster boo
 		sock.Close()
 		return
 	}
-	if cluster || !s.holdIfDraining(sock) {
-		s.tasks.conns.Go(s.newClient(ctx, sock, cluster).start)
+	if s.stopping.Load() {
+		sock.Close()
+		return
 	}
+	s.tasks.conns.Go(s.newClient(ctx, sock, cluster).start)
 }
 
 func (s *Server) checkAdmission(sock *clientconn.Socket) error {
 	t := s.runtimeConfig()
 	s.mu.Lock()
-	full := len(s.mu.clients)+len(s.mu.held) >= t.MaxClients
+	full := len(s.mu.clients) >= t.MaxClients
 	s.mu.Unlock()
 	switch {
 	case full && !s.evictIdle():
@@ -242,11 +237,8 @@ func (s *Server) newClient(ctx context.Context, sock *clientconn.Socket, cluster
 	c.record = s.activity.Recorder(c.id, c, sock)
 	c.pushes = pushes{srv: s, id: c.id, lc: &c.lc, info: &c.info, replies: &c.replies}
 	c.state = localState{srv: s, lc: &c.lc}
-	if s.cfg.Roles != nil {
-		c.state.role = s.cfg.Roles.Role()
-		c.misrouted = c.state.role.MistakenForMaster
-		c.lc.sawReplica.Store(servesAsReplica(&c.state.role))
-	}
+	c.loadRole()
+	c.lc.sawReplica.Store(servesAsReplica(&c.state.role))
 	c.lc.init(context.WithoutCancel(ctx), sock, s.tick.Load())
 	c.out.Init(sock, s.outputs)
 	c.replies = replyWriter{srv: s, lc: &c.lc, info: &c.info, id: c.id, out: &c.out}
@@ -283,12 +275,11 @@ func (s *Server) appendClients(dst []*client) []*client {
 	return slices.AppendSeq(slices.Grow(dst, len(s.mu.clients)), maps.Values(s.mu.clients))
 }
 
-// CloseClients closes client connections. Call it when the node stops being master. Idle
-// connections are closed immediately, and busy ones after their in-flight commands are answered.
-// Input that arrives later is never executed. Redis Cluster clients stay connected where possible.
-// CloseClients does not block.
+// CloseClients closes all connections. Idle connections are closed immediately, and busy ones after
+// their in-flight commands are answered. Input that arrives later is never executed. CloseClients
+// does not block.
 func (s *Server) CloseClients() {
-	s.closeIf(func(c *client) bool { return !c.survivesStepDown() })
+	s.closeIf(func(*client) bool { return true })
 }
 
 func (s *Server) closeIf(match func(c *client) bool) {

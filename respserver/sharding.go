@@ -67,8 +67,8 @@ func redirectToShard(c *client, slot int) error {
 		case m.Serves(slot):
 			return c.movedError(slot)
 		}
-		c.state.adoptionDeadline = cmp.Or(c.state.adoptionDeadline, now()+adoptionWait)
-		if !c.Await(changed, c.state.adoptionDeadline-now()) {
+		c.state.waitDeadline = cmp.Or(c.state.waitDeadline, now()+adoptionWait)
+		if !c.Await(changed, c.state.waitDeadline-now()) {
 			return resp.ErrSlotMoving
 		}
 	}

@@ -111,7 +111,7 @@ func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
 		r.Reconfigure(runtime)
 		idle.wantClosed() // shows that the idle timeout has been checked for both clients
 		r.Reconfigure(baseConfig(r.node).Runtime)
-		r.StartDrain()
+		r.startDrain()
 		r.node.setHold(false)
 		r.node.release(command.Replied)
 		p.wantAll("OK", "OK", "OK", "3")

@@ -54,7 +54,6 @@ func states() map[string]connState {
 				r.node.setHold(false)
 				r.node.release(command.InDoubt)
 			},
-			answers: []string{inDoubt, inDoubt, readOnly, readOnly},
 		},
 		"reading nothing": {
 			enter: func(t *testing.T, r *testServer, p *peer) {

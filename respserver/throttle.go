@@ -20,7 +20,7 @@ var errThrottledReply = resp.Err(resp.ErrScriptThrottled)
 // throttled reports whether s was rejected because of a throttled script, either in s itself or in
 // a later step of the same batch.
 func (s *step) throttled() bool {
-	return s.rejected && s.reply.IsError() && resp.Error(s.reply.Bytes()) == resp.ErrScriptThrottled
+	return s.rejected && isError(s.reply, resp.ErrScriptThrottled)
 }
 
 // skipThrottled reports whether read step s must not run now, and rejects it if necessary.

@@ -352,7 +352,7 @@ func watch(c *client, args [][]byte) resp.Value {
 		known = c.state.awaitReadBarrier() && c.state.view(c.sess.db, func(r *store.Reader) { versions = r.Versions(names) })
 	}
 	if !known || len(versions) != len(names) {
-		return errMasterDownReply
+		return errNoMasterReply
 	}
 	for i, k := range names {
 		w.keys = append(w.keys, command.Watched{DB: c.sess.db, Key: k, Version: versions[i]})

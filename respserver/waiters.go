@@ -39,9 +39,6 @@ func (c *client) await(s *step) {
 	switch {
 	case c.seg.inDoubt: // the command may still have been committed and may now be blocked
 		c.srv.cancelWaiter(x)
-		if c.sock.HungUp() { // as in Redis, a client that leaves while blocked gets no reply
-			s.reply, c.lc.closing = resp.None, true
-		}
 		return
 	case s.reply.Kind() != resp.KindNone:
 		return
@@ -82,8 +79,8 @@ func (c *client) sleep(x *blocking.Waiter, timeout time.Duration) (e blocking.Re
 	defer c.replies.mu.Lock()
 	until, isRead := now()+timeout, x.ID == store.WaitID{}
 	c.lc.sleep(timeout, func() bool {
-		if role := c.srv.cfg.Roles.Role(); !isRead && !role.ActsAsMaster() {
-			// The role changed before the client blocked, so CloseClients may have spared it.
+		// If the role changed before the client blocked, CloseWaiting or the drain may have spared it.
+		if c.state.role.ActsAsMaster() && c.srv.cfg.Roles.Role().Isolated || c.cluster && !isRead && c.missedDemotion() {
 			c.lc.unblock(wakeClosing)
 		}
 		return len(x.Result) > 0

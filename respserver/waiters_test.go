@@ -310,8 +310,8 @@ func TestDrainClosesBlockedClients(t *testing.T) {
 	w := startFullStack(t)
 	p := w.dial(t)
 	p.sendBlocking(w.testServer, 1, "BLPOP k 0")
-	w.StartDrain()
-	if !w.WaitDrained(t.Context(), quietPeriod, nil) {
+	w.startDrain()
+	if !w.drained(t.Context()) {
 		t.Error("the drain did not complete")
 	}
 	p.wantClosed()

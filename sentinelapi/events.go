@@ -48,6 +48,21 @@ func Takeover(from Addr, next View) []Message {
 	return d.list
 }
 
+// ResetChannel is the channel of the event that tells subscribers to discard what they know about a
+// master. Lettuce then queries the topology again, and other libraries do not subscribe to it.
+// +switch-master would make ioredis reconnect, and +slave would make node-redis query again.
+const ResetChannel = "+reset-master"
+
+// ResetPayloads returns the payload of a ResetChannel event for each name of v's master.
+func ResetPayloads(v View) []string {
+	payloads := make([]string, len(v.Names))
+	for i, name := range v.Names {
+		named := v.For(name)
+		payloads[i] = named.masterInstance()
+	}
+	return payloads
+}
+
 // diff collects the events that describe the change from one view to the next.
 type diff struct {
 	prev, next *View
@@ -146,7 +161,7 @@ func (d *diff) departures() {
 	if !left {
 		return
 	}
-	d.add("+reset-master", d.next.masterInstance())
+	d.add(ResetChannel, d.next.masterInstance())
 	if !d.moved {
 		d.slaves()
 	}

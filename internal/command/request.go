@@ -84,9 +84,15 @@ type Batch struct {
 	Abandoned func() bool
 	// Origin is the ID of the local connection that submitted the batch, or 0 if there is none.
 	Origin int64
-	// ToMaster is set if the batch modifies ACL users and this node is a read-only replica, so the
-	// batch must be forwarded to the master.
-	ToMaster bool
+	// Resubmitted is set if the local Proposer has rejected the requests, so that they must wait for
+	// the next master.
+	Resubmitted bool
+	// ExpectsMaster is set if the client considers this node the master. When such a client learns
+	// of another master, it may disconnect and send the same commands there.
+	ExpectsMaster bool
+	// Caching is set if the client caches keys, and so must not receive the reply to a forwarded
+	// write before this node can send the invalidations.
+	Caching bool
 
 	left atomic.Int32
 	done chan struct{}

@@ -369,12 +369,12 @@ var clusterDirectives = []Directive{
 		kind: enumKind(func(c *Config) *string { return &c.ReadMode }, ReadQuorum, ReadLease, ReadLocal),
 	},
 	{
-		Name: "replica-mode", Group: groupCluster, Default: ReplicaRedis, Mutable: true,
+		Name: "replica-mode", Group: groupCluster, Default: ReplicaForward, Mutable: true,
 		Short: "How a replica handles client commands.",
-		Long: "With `redis`, it serves possibly stale reads and rejects writes, like a Redis replica. " +
-			"With `forward`, it forwards commands to the master, so clients with a single address or behind a load balancer can use any node, and reads are as fresh as on the master. " +
-			"ROLE reports `slave` in both modes.",
-		kind: enumKind(func(c *Config) *string { return &c.ReplicaMode }, ReplicaRedis, ReplicaForward),
+		Long: "With `forward`, it forwards commands to the master, so clients can use any node and reads are as fresh as on the master. " +
+			"With `redis`, it rejects writes and serves reads from its own state, even without a majority. Such a read often misses a write that has just been acknowledged, unless the writer has called WAIT. " +
+			"ROLE reports `slave` in both modes. `replica-read-only` and `replica-serve-stale-data` do not affect the mode.",
+		kind: enumKind(func(c *Config) *string { return &c.ReplicaMode }, ReplicaForward, ReplicaRedis),
 	},
 	{
 		Name: "replica-priority", Aliases: []string{"slave-priority"}, Group: groupCluster, Default: "100", Mutable: true,
@@ -384,8 +384,8 @@ var clusterDirectives = []Directive{
 	},
 	{
 		Name: "handover-hold", Group: groupCluster, Default: "1s", Mutable: true,
-		Short: "How long the old master keeps serving its clients after a handover.",
-		Long:  "The old master forwards commands to the new master and closes each connection once it has been idle for 20 ms. Any remaining connections are closed when this period ends.",
+		Short: "How long a node waits for busy connections when it disconnects its clients.",
+		Long:  "After a role change and at shutdown, a node closes each connection between two commands and outside a transaction. Any remaining connections are closed when this period ends.",
 		kind:  durationKind(func(c *Config) *time.Duration { return &c.HandoverHold }, minHold, maxHold),
 	},
 	{

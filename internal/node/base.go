@@ -60,6 +60,7 @@ type base struct {
 	reapDue  chan struct{} // wakes reapWaiters
 	restored chan struct{} // wakes precompileScripts
 	promoted chan struct{} // wakes drainReplicaClients
+	demoted  chan struct{} // wakes drainMasterClients
 }
 
 func newBase(cfg *Config, later *Node) (*base, error) {
@@ -107,6 +108,7 @@ func newBase(cfg *Config, later *Node) (*base, error) {
 		}),
 		tickDue: make(chan struct{}, 1), reapDue: make(chan struct{}, 1), restored: make(chan struct{}, 1),
 		promoted: make(chan struct{}, 1),
+		demoted:  make(chan struct{}, 1),
 	}, nil
 }
 

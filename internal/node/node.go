@@ -174,6 +174,7 @@ func (n *Node) startComponents(g *group) {
 	g.start("establish", n.controller.RunEstablisher)
 	g.start("roles", n.runRoles)
 	g.start("promotions", n.drainReplicaClients)
+	g.start("demotions", n.drainMasterClients)
 	g.start("member sync", n.memberSync.Run)
 	g.start("waiters", n.reapWaiters)
 	g.start("configuration", n.reconciler.Run)

@@ -15,6 +15,7 @@ func (s *servers) newFailover() (*failover.Controller, *failover.Handovers, *fai
 	controller := failover.NewController(failover.ControllerConfig{
 		Roles: s.roles, Raft: s.raft, Gate: s.proposer, Clients: s.data, Timeouts: timeouts, Log: s.log,
 		SetRoute: s.relay.SetRoute, GateClosed: s.waits.Deposed, Stop: s.stopper.fail,
+		Drain:       func() { wake.Notify(s.demoted) },
 		ClusterTime: s.fsm.Now, AwaitTime: s.wallClocks.Await, SeedUsers: s.seed,
 	})
 	handovers := failover.NewHandovers(failover.HandoverConfig{
@@ -64,6 +65,15 @@ func (n *Node) drainReplicaClients(ctx context.Context) error {
 		limited, cancel := context.WithTimeout(ctx, n.settings.Config().HandoverHold)
 		n.data.DrainReplicaClients(limited, failover.IdleThreshold)
 		cancel()
+	}
+	return nil
+}
+
+// drainMasterClients disconnects the clients that consider this node the master whenever the node
+// has lost that role.
+func (n *Node) drainMasterClients(ctx context.Context) error {
+	for wake.Wait(ctx, n.demoted) {
+		n.handovers.DrainClients(ctx)
 	}
 	return nil
 }

@@ -95,6 +95,10 @@ func newServers(s *services, later *Node) (*servers, error) {
 		Sentinel: true,
 		Runtime:  sentinelTuning,
 		Hub:      s.hub,
+		Greeting: respserver.Greeting{
+			Channel:  sentinelapi.ResetChannel,
+			Payloads: func(tls bool) []string { return s.events.Greet(s.discovery, tls) },
+		},
 		Shutdown: s.stopper.shutdown,
 		Info:     s.discovery,
 		Clock:    s.clock,
@@ -160,6 +164,7 @@ func (s *services) dataPortConfig(self infoapi.Identity, tuning respserver.Runti
 		Clock:       s.clock,
 		Log:         s.log,
 
+		LoadingWait:   masterWait(cfg.ElectionTimeout),
 		PendingBudget: s.memory.ReplyBudget(),
 		RequestBudget: s.memory.Budget(),
 		FreeMemory:    s.memory.Free,

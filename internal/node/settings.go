@@ -99,7 +99,7 @@ func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []conf
 	switch err := n.putSettings(ctx, list); {
 	case !errors.Is(err, mastership.ErrNotMaster):
 		return err
-	case n.relay.Route() == forward.Here:
+	case !n.roles.Role().Forward:
 		return errSettingOnReplica
 	}
 	request := []string{requestSettings}

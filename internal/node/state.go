@@ -75,27 +75,27 @@ func openReplica(b *base, args *Config, later *Node) (*replica, error) {
 	if err != nil {
 		return nil, errors.Join(err, raft.Close())
 	}
-	b.roles.Reset(raft.View().Cluster != "")
 	return &replica{
 		base: b, crashLoop: crashLoop, peerNames: peerNames, fsm: fsm, snapshots: snapshots, wallClocks: wallClocks, settingsCheck: check,
 		raft: raft, replication: registry.NewReplication(raft, fsm, b.members), digests: digests,
 		proposer: raftfsm.NewProposer(raftfsm.ProposerConfig{
-			FSM:         fsm,
-			Applier:     raft,
-			Log:         b.log,
-			NodeID:      cfg.NodeID,
-			ClusterID:   later.clusterID,
-			Settings:    cfg.Replicated(),
-			Standby:     cfg.BootstrapStandby,
-			Sharded:     cfg.Sharded,
-			Incarnation: clusterHost{later}.History,
-			Restarted:   b.endsOutage,
-			Timeouts:    &b.requests.Timeouts,
-			Alone:       func() bool { return b.roles.Role().Alone },
-			Health:      func() map[string]store.Health { return later.memberSync.HealthAtElection() },
-			Short:       func() (memory, disk bool) { return b.memory.Refusal() != nil, b.roles.Role().DiskLow },
-			Samples:     func() int { return b.settings.Config().MaxMemorySamples },
-			Observe:     args.Extensions.Observe,
+			FSM:            fsm,
+			Applier:        raft,
+			Log:            b.log,
+			NodeID:         cfg.NodeID,
+			ClusterID:      later.clusterID,
+			Settings:       cfg.Replicated(),
+			Standby:        cfg.BootstrapStandby,
+			Sharded:        cfg.Sharded,
+			Incarnation:    clusterHost{later}.History,
+			Restarted:      b.endsOutage,
+			ResolveTimeout: 2 * b.masterTimeout(), // outlasts a normal election
+			Timeouts:       &b.requests.Timeouts,
+			Alone:          func() bool { return b.roles.Role().Alone },
+			Health:         func() map[string]store.Health { return later.memberSync.HealthAtElection() },
+			Short:          func() (memory, disk bool) { return b.memory.Refusal() != nil, b.roles.Role().DiskLow },
+			Samples:        func() int { return b.settings.Config().MaxMemorySamples },
+			Observe:        args.Extensions.Observe,
 		}),
 	}, nil
 }

@@ -72,6 +72,18 @@ func (s *Prober) Ping(p *roster.Peer) {
 	s.send(p, binary.BigEndian.AppendUint64(frame, last.Hash))
 }
 
+// PingIfIdle is like Ping, but does nothing while the latest ping is unanswered.
+func (s *Prober) PingIfIdle(p *roster.Peer) {
+	l := linkTo(p)
+	l.mu.Lock()
+	idle := l.mu.pings[l.mu.nonce%uint64(len(l.mu.pings))].sent == 0
+	l.mu.Unlock()
+
+	if idle {
+		s.Ping(p)
+	}
+}
+
 // completePing records the response to the ping with the given nonce and returns when that ping was
 // sent.
 func (l *link) completePing(nonce uint64) (time.Duration, bool) {

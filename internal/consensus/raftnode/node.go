@@ -300,6 +300,21 @@ func (n *Node) Acked(id string) uint64 {
 	return transport.Acked(p, term)
 }
 
+// HasApplied reports whether a peer is known to have applied the log up to index. If not, it asks
+// the peer again without blocking, so that a caller that polls need not wait for the next ping.
+func (n *Node) HasApplied(id string, index uint64) bool {
+	p := n.roster.Peer(id)
+	if p == nil {
+		return false
+	}
+	if report, _ := p.LastReport(); report.Applied >= index {
+		return true
+	}
+
+	n.prober.PingIfIdle(p)
+	return false
+}
+
 // AdvertisedAddr returns the address at which peers reach this node, or "" if it is not known yet.
 func (n *Node) AdvertisedAddr() string { return n.net.AdvertisedAddr() }
 

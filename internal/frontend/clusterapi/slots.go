@@ -117,11 +117,11 @@ func (s *slotCounts) with(c Conn, fn func(counts []int) resp.Value) resp.Value {
 	select {
 	case s.sem <- struct{}{}:
 	case <-c.Context().Done():
-		return resp.Err(resp.ErrMasterDown)
+		return resp.Err(resp.ErrNoMaster)
 	}
 	defer func() { <-s.sem }()
 	if !clock.Sleep(c.Context(), s.nextScan-clock.Mono()) {
-		return resp.Err(resp.ErrMasterDown)
+		return resp.Err(resp.ErrNoMaster)
 	}
 	started := clock.Mono()
 	defer func() { s.recordScan(started, clock.Mono()) }()

@@ -43,12 +43,10 @@ type Role struct {
 	// Forward is true if the node serves clients on behalf of the master. It then forwards all
 	// batches, including read-only ones.
 	Forward bool
-	// HandingOver is true during and shortly after a handover from this node.
+	// HandingOver is true during a handover from this node.
 	HandingOver bool
-	// MistakenForMaster is true if the node was recently master, so a proxy may still route clients
-	// to it. Connections accepted in this state are closed after their first READONLY error so that
-	// the client rediscovers the master.
-	MistakenForMaster bool
+	// Isolated is true if the node can reach neither a quorum nor a master.
+	Isolated bool
 }
 
 // Port is the kind of port that a client is connected to.
@@ -143,6 +141,9 @@ type Replication interface {
 	History() string
 	// Replicas returns the other members that have a data port, in a stable order.
 	Replicas() []ReplicaState
+	// CountAcked returns the number of reachable replicas that have synced the log up to index, and
+	// whose reads reflect it. It is meaningful only on the master.
+	CountAcked(index uint64) int64
 }
 
 // Reachable returns the replicas that are up.

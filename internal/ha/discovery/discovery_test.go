@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -33,6 +34,7 @@ func subscribe(t *testing.T, n *fixture) subscriber {
 func (l subscriber) after(v raftnode.View) (events []string) {
 	l.n.follow(v)
 	l.n.events.publish(&v)
+	l.n.events.publishReset(&v)
 	for _, m := range l.s.Take(nil) {
 		events = append(events, m.Channel+" "+string(m.Payload))
 	}
@@ -76,22 +78,22 @@ func TestRepliesComeBeforeEvents(t *testing.T) {
 			t.Errorf("no new master: delay = %v, want 0", left)
 		}
 	}
-	if left := n.events.delay(&next); left != publishDelay {
-		t.Errorf("new master: delay = %v, want %v", left, publishDelay)
+	if left := n.events.delay(&next); left != failover.PublishDelay {
+		t.Errorf("new master: delay = %v, want %v", left, failover.PublishDelay)
 	}
-	n.clock.Advance(publishDelay / 2)
-	if left := n.events.delay(&next); left != publishDelay/2 {
+	n.clock.Advance(failover.PublishDelay / 2)
+	if left := n.events.delay(&next); left != failover.PublishDelay/2 {
 		t.Errorf("halfway: delay = %v", left)
 	}
-	n.clock.Advance(publishDelay / 2)
+	n.clock.Advance(failover.PublishDelay / 2)
 	if left := n.events.delay(&next); left != 0 {
 		t.Errorf("at the end: delay = %v, want 0", left)
 	}
 	if left := n.events.delay(&first); left != 0 {
 		t.Errorf("published master: delay = %v, want 0", left)
 	}
-	if left := n.events.delay(&next); left != publishDelay {
-		t.Errorf("returning master: delay = %v, want %v", left, publishDelay)
+	if left := n.events.delay(&next); left != failover.PublishDelay {
+		t.Errorf("returning master: delay = %v, want %v", left, failover.PublishDelay)
 	}
 	if got := channels(l.after(next)); !strings.Contains(got, "+switch-master") {
 		t.Errorf("published %q", got)
@@ -416,4 +418,18 @@ func TestViewWithoutAMaster(t *testing.T) {
 // viewWithMaster returns n1's view with the given master.
 func viewWithMaster(leader string, term uint64) raftnode.View {
 	return raftnode.View{Self: "n1", Term: term, Quorum: true, Ready: true, Leader: leader, Voters: []string{"n1", "n2", "n3"}}
+}
+
+// P8: a subscriber that looked for the master while there was none receives an event afterward, even
+// if the master has not changed.
+func TestResetFollowsPeriodWithoutMaster(t *testing.T) {
+	l := subscribe(t, newFixture(t))
+	l.after(viewWithMaster("n2", 5))
+	l.after(viewWithMaster("", 6))
+
+	for _, want := range [][]string{{"+reset-master master mymaster 10.0.0.2 6379"}, nil} {
+		if got := l.after(viewWithMaster("n2", 6)); !slices.Equal(got, want) {
+			t.Errorf("got events %q, want %q", got, want)
+		}
+	}
 }

@@ -7,10 +7,12 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -29,6 +31,9 @@ type Events struct {
 	hub      *pubsub.Hub
 	clock    clock.Clock
 	pending  chan struct{}
+	// resetDue is set if a subscriber may have looked for the master while none was known, and has
+	// received no event since.
+	resetDue atomic.Bool
 
 	mu struct {
 		sync.Mutex
@@ -170,9 +175,45 @@ func (e *Events) Run(ctx context.Context, src *Source) error {
 			continue
 		}
 		e.publish(v)
+		e.publishReset(v)
 	}
 	return nil
 }
+
+// Greet returns the payloads of the sentinelapi.ResetChannel events for a new subscription. The
+// subscriber may have missed a change of master while it was disconnected, and some libraries never
+// query again without an event. If no master is known, Greet returns nil, and all subscribers
+// receive an event once there is one. Call it after subscribing. It is safe for concurrent use.
+func (e *Events) Greet(src *Source, tls bool) []string {
+	v := src.Describe(new(src.cfg.Raft.View()))
+	if !v.MasterKnown {
+		e.resetDue.Store(true)
+		return nil
+	}
+	return sentinelapi.ResetPayloads(v.ForClient(tls))
+}
+
+// publishReset makes subscribers query again after a period without a master, unless a change of
+// master has already done so.
+func (e *Events) publishReset(v *raftnode.View) {
+	if v.Leader == "" {
+		e.resetDue.Store(true)
+		return
+	}
+	if e.published.Master != v.Leader || !e.resetDue.Load() {
+		return
+	}
+
+	e.resetDue.Store(false)
+	for audience, tls := range audiences {
+		for _, payload := range sentinelapi.ResetPayloads(e.published.ForClient(tls)) {
+			e.hub.PublishTo(audience, sentinelapi.ResetChannel, []byte(payload))
+		}
+	}
+}
+
+// audiences maps each class of subscribers to whether it uses TLS.
+var audiences = map[pubsub.Audience]bool{pubsub.Plain: false, pubsub.TLS: true}
 
 // suspend discards the pending events of a cluster that rejects writes, because they would lead
 // clients to its master. peer is the address of the peer's master, or "".
@@ -182,13 +223,6 @@ func (e *Events) suspend(peer string) {
 	e.former, e.candidate = sentinelapi.Addr{Host: host, Port: portOf(peer)}, sighting{}
 	e.published = sentinelapi.View{Passive: true, Term: e.published.Term}
 }
-
-// publishDelay is the time between the first reply that reports a new master and the corresponding
-// event. A client that both queries and subscribes must receive the reply first, because ioredis
-// with failoverDetector hangs forever if the event arrives during its query. ioredis sends that
-// query 50 ms after a disconnect. During a handover, that is just before the new master is
-// reported.
-const publishDelay = 100 * time.Millisecond
 
 // delay returns how much longer to wait before publishing the master in v.
 func (e *Events) delay(v *raftnode.View) time.Duration {
@@ -202,7 +236,7 @@ func (e *Events) delay(v *raftnode.View) time.Duration {
 	if e.candidate.id != v.Leader {
 		e.candidate = sighting{v.Leader, now}
 	}
-	return e.candidate.at + publishDelay - now
+	return e.candidate.at + failover.PublishDelay - now
 }
 
 // publish publishes the changes that query replies already reflect.
@@ -284,7 +318,11 @@ func (e *Events) publishUnlogged(v *raftnode.View) {
 // update compares the given view with the published one and publishes the differences, once for
 // each master name. TLS subscribers receive the TLS ports.
 func (e *Events) update(next sentinelapi.View) {
-	for audience, tls := range map[pubsub.Audience]bool{pubsub.Plain: false, pubsub.TLS: true} {
+	if next.Master != e.published.Master {
+		e.resetDue.Store(false) // +switch-master has the same effect
+	}
+
+	for audience, tls := range audiences {
 		was, is := e.published.ForClient(tls), next.ForClient(tls)
 		for _, name := range next.Names {
 			messages := sentinelapi.Diff(was.For(name), is.For(name))

@@ -25,13 +25,13 @@ type Gate interface {
 	Establish(ctx context.Context, term uint64) error
 	Established() uint64
 	StepDown()
+	Abandon()
 }
 
 // Clients controls the data port's client connections.
 type Clients interface {
-	CloseClients()
-	StartDrain()
-	StopDrain()
+	CloseMasterOnly()
+	CloseWaiting()
 }
 
 // ControllerConfig holds the dependencies of a Controller.
@@ -45,6 +45,7 @@ type ControllerConfig struct {
 
 	SetRoute   func(forward.Route) // changes where client commands are sent
 	GateClosed func()              // called after a step-down has closed the gate
+	Drain      func()              // requests a call to Handovers.DrainClients; must not block
 	Stop       func(error)         // stops the node
 
 	// ClusterTime returns the cluster time in milliseconds.
@@ -85,7 +86,7 @@ func (c *Controller) Run(ctx context.Context) error {
 	fallback := time.NewTimer(interval)
 	defer fallback.Stop()
 	defer close(r.stopped)
-	defer c.cfg.Gate.StepDown() // rejects unsent commands and leaves the others in doubt
+	defer c.cfg.Gate.StepDown()
 	c.Refresh(c.cfg.Raft.View())
 	for beats := 1; ; {
 		select {
@@ -127,7 +128,7 @@ func (c *Controller) observe(v *raftnode.View) mastership.Observed {
 	o := mastership.Observed{
 		Now: r.cfg.Clock.Boot(), Window: r.masterTimeout(), Term: v.Term,
 		Elected: v.Local.RaftLeader, Transferred: v.Local.Transferred, Quorum: v.Quorum,
-		Agreed: v.IsLeader, Ready: v.Ready, Master: v.Leader,
+		Agreed: v.IsLeader, Master: v.Leader,
 	}
 	if !r.awaitingUsers() {
 		o.Open = c.cfg.Gate.Established()
@@ -158,8 +159,8 @@ func (c *Controller) apply(e mastership.Event, v raftnode.View) error {
 
 func (c *Controller) execute(a mastership.Action, s *State) {
 	switch a {
-	case mastership.CloseClients:
-		c.cfg.Clients.CloseClients()
+	case mastership.CloseMasterOnly:
+		c.cfg.Clients.CloseMasterOnly()
 	case mastership.CloseGate:
 		c.cfg.Gate.StepDown()
 		c.cfg.GateClosed()
@@ -175,10 +176,11 @@ func (c *Controller) execute(a mastership.Action, s *State) {
 		c.cfg.Raft.Notify()
 	case mastership.CancelHandover:
 		c.cancelHandover()
-	case mastership.HoldClients:
-		c.cfg.Clients.StartDrain()
-	case mastership.AcceptClients:
-		c.cfg.Clients.StopDrain()
+	case mastership.DrainClients:
+		c.cfg.Drain()
+	case mastership.ReleaseClients:
+		c.cfg.Clients.CloseWaiting()
+		c.cfg.Gate.Abandon()
 	case mastership.StopNode:
 		c.cfg.Stop(raftnode.ErrStuck)
 	}
@@ -187,7 +189,7 @@ func (c *Controller) execute(a mastership.Action, s *State) {
 // publish makes s visible to clients and routes their commands accordingly.
 func (c *Controller) publish(s *State) {
 	prev, log := c.roles.current.Swap(s), c.cfg.Log
-	c.cfg.SetRoute(routeFor(&s.State, c.roles.Forwards()))
+	c.cfg.SetRoute(routeFor(&s.State))
 	switch {
 	case s.Master() && !prev.Master():
 		change := status.Change{Term: s.Term, Master: s.Self, At: c.cfg.ClusterTime(), Why: s.Why}
@@ -206,11 +208,11 @@ func (c *Controller) publish(s *State) {
 	}
 }
 
-func routeFor(s *mastership.State, forwards bool) forward.Route {
+func routeFor(s *mastership.State) forward.Route {
 	switch {
 	case s.HandingOver() && s.Handover.Step != mastership.Moving:
 		return forward.Parked
-	case s.HandingOver() || forwards && !s.Master():
+	case s.HandingOver() || !s.Master():
 		return forward.ToMaster
 	}
 	return forward.Here

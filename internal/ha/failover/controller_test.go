@@ -111,46 +111,6 @@ func TestReplicaReportsMasterAddress(t *testing.T) {
 	}
 }
 
-// P8: for 15 s after a node steps down or restarts, it assumes that clients may mistake it for the
-// master.
-func TestFormerMasterExpectsClients(t *testing.T) {
-	t.Parallel()
-	n := newFixture(t)
-	replica := raftnode.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
-	expires := func(what string) {
-		t.Helper()
-		for _, k := range []struct {
-			after time.Duration
-			want  bool
-		}{{0, true}, {14 * time.Second, true}, {time.Second, false}} {
-			n.clock.Advance(k.after)
-			n.follow(replica)
-			if got := n.roles.Role().MistakenForMaster; got != k.want {
-				t.Errorf("after %s and %v more: %v", what, k.after, got)
-			}
-		}
-	}
-	if n.follow(replica); n.roles.Role().MistakenForMaster {
-		t.Error("MistakenForMaster is set on a new node")
-	}
-	n.roles.Reset(true)
-	if !n.roles.Role().MistakenForMaster {
-		t.Error("MistakenForMaster is not set on a restarted node")
-	}
-	expires("a restart")
-	n.openTerm = 6
-	established := elected(6)
-	established.IsLeader, established.Ready, established.Leader = true, true, "n1"
-	n.follow(established)
-	n.clock.Advance(time.Hour)
-	n.follow(established)
-	if r := n.roles.Role(); !r.Master || r.MistakenForMaster {
-		t.Errorf("master has role %+v", r)
-	}
-	replica.Term = 7
-	expires("stepping down")
-}
-
 // P8: during a handover, parked commands stay parked until the next step, regardless of view
 // changes.
 func TestParkedCommandsSurviveViewChanges(t *testing.T) {

@@ -65,6 +65,7 @@ func newFixture(t *testing.T) *fixture {
 			n.route = r
 			n.record("route")
 		},
+		Drain:       func() { n.record("drain") },
 		GateClosed:  func() {},
 		ClusterTime: n.clock.WallMilli,
 		AwaitTime:   func(context.Context, time.Duration) bool { return true },
@@ -94,9 +95,9 @@ func (n *fixture) commitHealth(health map[string]store.Health) {
 func (*fixture) View() raftnode.View      { return raftnode.View{} }
 func (*fixture) Changed() <-chan struct{} { return nil }
 func (*fixture) Notify()                  {}
-func (*fixture) StartDrain()              {}
-func (*fixture) StopDrain()               {}
-func (n *fixture) CloseClients()          { n.record("close clients") }
+func (*fixture) CloseWaiting()            {}
+func (*fixture) Abandon()                 {}
+func (n *fixture) CloseMasterOnly()       { n.record("close clients") }
 func (n *fixture) StepDown()              { n.record("close gate") }
 func (n *fixture) Established() uint64    { return n.openTerm }
 

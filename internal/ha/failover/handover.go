@@ -17,9 +17,16 @@ import (
 )
 
 const (
-	// IdleThreshold is how long a client must be idle before it is disconnected after a handover or
-	// a promotion.
+	// IdleThreshold is how long a client must be idle before it is disconnected, if other clients are
+	// waiting for that.
 	IdleThreshold = 20 * time.Millisecond
+	// PublishDelay is the time between the first reply that reports a new master and the
+	// corresponding Sentinel event. A client that both queries and subscribes must receive the reply
+	// first, because ioredis with failoverDetector hangs forever if the event arrives during its
+	// query. ioredis sends that query 50 ms after a disconnect.
+	PublishDelay = 100 * time.Millisecond
+	// reactionTime is how long a library may take to close its connections after that event.
+	reactionTime = 100 * time.Millisecond
 	// settleTimeout limits the time spent determining the master after a failed handover.
 	// AwaitTransferEnd has its own, shorter timeout.
 	settleTimeout = 10 * time.Second
@@ -43,8 +50,8 @@ type handover struct {
 	err      error
 }
 
-// HandOver performs a handover. It returns nil once another node is master and this node's clients
-// have been moved there. After an error, this node may still be the master. ctx bounds the wait for
+// HandOver performs a handover. It returns nil once another node is master and has been announced
+// to clients. After an error, this node may still be the master. ctx bounds the wait for
 // the successor's election. The moved channel, which must be nil or buffered, receives the outcome
 // as soon as the new master is known.
 func (s *Handovers) HandOver(ctx context.Context, to mastership.Begin, moved chan<- error) error {
@@ -104,7 +111,9 @@ func (h *handover) runStep(ctx context.Context, step mastership.Step) mastership
 		done.Result = h.settle() //nolint:contextcheck // ctx may be canceled
 	case mastership.Moving:
 		s.cfg.Delays.Record(latency.EventHandover, clock.Mono()-h.pausedAt)
-		h.moveClients(context.WithoutCancel(ctx))
+		h.moveEagerClients(context.WithoutCancel(ctx))
+	case mastership.Announcing:
+		h.announce(context.WithoutCancel(ctx))
 	}
 	if err != nil {
 		h.err, done.Result = err, mastership.Failed
@@ -238,36 +247,20 @@ func (h *handover) notify(err error) {
 	}
 }
 
-// moveClients closes each connection after its next reply or a short idle period. Connections that
-// are still open after HandoverHold are closed regardless.
-//
-// Some libraries close all connections to the old master as soon as they learn of the new one, and
-// then resend the commands that were in flight. In go-redis, this makes transactions fail. Clients
-// must therefore learn of the new master only when no command is in flight. Until then, master
-// address queries and new connections to this node are delayed. The delay never exceeds the time
-// for which a former master may still be reported as master. Clients that stay busy for that long
-// probably use libraries that wait for outstanding replies.
-func (h *handover) moveClients(ctx context.Context) {
+// moveEagerClients disconnects the clients that must not have a command in flight when they learn
+// of the new master; see respserver.Server.DrainEagerClients. Master address queries are delayed
+// meanwhile, but never beyond the time for which a former master may still be reported as master.
+func (h *handover) moveEagerClients(ctx context.Context) {
 	s := h.parent
 	if h.err == nil {
 		s.cfg.Log.Info(s.roles.State().Self+" handed over to "+h.to, "took", clock.Mono()-h.pausedAt)
 		h.notify(nil)
 		h.holdAnswers(ctx)
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.settings.Config().HandoverHold)
+
+	ctx, cancel := context.WithTimeout(ctx, s.roles.masterTimeout()/2)
 	defer cancel()
-	concealed, end := context.WithTimeout(ctx, s.roles.masterTimeout()/2)
-	defer end()
-	s.cfg.Clients.StartDrain()
-	gone := s.cfg.Clients.WaitDrained(concealed, IdleThreshold, h.idle)
-	clock.Sleep(ctx, IdleThreshold/2) // let the last replies arrive
-	// Disconnecting the held clients is safe: they will ask for the master's address, and that
-	// query blocks.
-	s.cfg.Clients.CloseHeld()
-	h.announce(ctx)
-	if !gone {
-		s.cfg.Clients.WaitDrained(ctx, IdleThreshold, nil)
-	}
+	s.cfg.Clients.DrainEagerClients(ctx, IdleThreshold, h.idle)
 }
 
 // holdAnswers tells the peers to delay their replies to master address queries. Disconnected
@@ -292,10 +285,22 @@ func (h *handover) holdAnswers(ctx context.Context) {
 	wg.Wait()
 }
 
-// announce lets the successor report itself as master and waits until this node learns of the new
-// master.
+// announce lets the successor report itself as master and waits until subscribers have had time to
+// react. Client commands are held throughout. A library that reacts by closing its connections and
+// resending their commands therefore executes nothing twice, because the relay discards the held
+// commands of a closed connection.
 func (h *handover) announce(ctx context.Context) {
 	s := h.parent
+	ctx, cancel := context.WithTimeout(ctx, s.settings.Config().HandoverHold+s.roles.masterTimeout())
+	defer cancel()
+
+	// Let the commands that were forwarded before the hold complete, and their replies arrive.
+	until := clock.Mono() + s.roles.masterTimeout()/4
+	for s.cfg.Relay.Busy() && clock.Mono() < until {
+		clock.Sleep(ctx, pollInterval)
+	}
+	clock.Sleep(ctx, IdleThreshold/2)
+
 	if conn := s.cfg.Relay.Connect(ctx, h.to); conn != nil {
 		// If this fails, the successor announces itself after a short timeout.
 		_ = conn.Announce(ctx)
@@ -306,4 +311,6 @@ func (h *handover) announce(ctx context.Context) {
 	}
 	clock.Sleep(ctx, IdleThreshold/2) // give the peers time to notice as well
 	s.cfg.Raft.EndStayVisible()
+
+	clock.Sleep(ctx, PublishDelay+reactionTime)
 }

@@ -27,10 +27,16 @@ const (
 	// yieldInterval is the minimum time between two attempts to hand over because this node is
 	// unfit to be master.
 	yieldInterval = 2 * time.Second
-	// sentinelGrace is how long the Sentinel port stays open after a handover at shutdown. It is
+	// sentinelGrace is how long the Sentinel port stays open after the drain at shutdown. It is
 	// needed because clients query that port first after they are disconnected.
 	sentinelGrace = 100 * time.Millisecond
-	pollInterval  = 2 * time.Millisecond
+	// departureGrace is how long a former master waits for its clients to follow the Sentinel events
+	// before it starts disconnecting them. Jedis fails a command for each connection closed earlier.
+	departureGrace = 500 * time.Millisecond
+	// drainIdleThreshold is how long those clients must then be idle. It is generous because closing
+	// an idle connection can race with a command, whereas closing it together with a reply cannot.
+	drainIdleThreshold = 200 * time.Millisecond
+	pollInterval       = 2 * time.Millisecond
 )
 
 // Timeout is the failover-timeout reported to Sentinel clients. It is the documented maximum
@@ -40,9 +46,9 @@ const Timeout = 2 * time.Second
 // Drainer moves the data port's clients off this node.
 type Drainer interface {
 	IdleTimes() respserver.IdleTimes
-	StartDrain()
-	WaitDrained(ctx context.Context, quiet time.Duration, idle respserver.IdleTimes) bool
-	CloseHeld()
+	DrainEagerClients(ctx context.Context, quiet time.Duration, idle respserver.IdleTimes)
+	DrainMasterClients(ctx context.Context, grace, quiet time.Duration)
+	DrainAll(ctx context.Context, quiet time.Duration)
 	DrainClusterClients(ctx context.Context)
 }
 
@@ -180,8 +186,31 @@ func (s *Handovers) yield(v *raftnode.View) {
 	}
 }
 
-// BeforeShutdown hands over if this node is the master and another node can take over.
+// DrainClients disconnects the clients that still consider this node the master, and returns when
+// none is left or ctx is done.
+func (s *Handovers) DrainClients(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, departureGrace+s.settings.Config().HandoverHold)
+	defer cancel()
+	s.cfg.Clients.DrainMasterClients(ctx, departureGrace, drainIdleThreshold)
+}
+
+// BeforeShutdown hands over if this node is the master and another node can take over. If another
+// node is then the master, it disconnects all clients without interrupting their commands.
 func (s *Handovers) BeforeShutdown() {
+	s.handOverForShutdown()
+	if !s.roles.Role().LinkUp {
+		return
+	}
+
+	s.DrainClients(context.Background())
+
+	ctx, cancel := context.WithTimeout(context.Background(), s.settings.Config().HandoverHold)
+	defer cancel()
+	s.cfg.Clients.DrainAll(ctx, IdleThreshold)
+	clock.Sleep(context.Background(), sentinelGrace)
+}
+
+func (s *Handovers) handOverForShutdown() {
 	ctx, cancel := s.cfg.Timeouts.WithTimeout(context.Background(), s.settings.Config().HandoverHold+s.roles.masterTimeout())
 	defer cancel()
 	if s.roles.State().Handover.Step == mastership.Preparing {
@@ -198,7 +227,6 @@ func (s *Handovers) BeforeShutdown() {
 		leaving, cancel := context.WithTimeout(context.Background(), s.settings.Config().HandoverHold)
 		defer cancel()
 		s.cfg.Clients.DrainClusterClients(leaving)
-		clock.Sleep(context.Background(), sentinelGrace)
 	case !errors.Is(err, mastership.ErrNotMaster):
 		s.cfg.Log.Info("shutting down without a handover", "reason", err)
 	}

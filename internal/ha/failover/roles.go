@@ -82,14 +82,8 @@ func NewRoles(cfg RolesConfig) *Roles {
 		cfg: cfg, events: make(chan queuedEvent), stopped: make(chan struct{}),
 		changed: make(chan struct{}, 1), beat: make(chan struct{}, 1),
 	}
-	r.Reset(false)
+	r.current.Store(r.derive(mastership.State{Self: cfg.Settings.Config().NodeID}, raftnode.View{}))
 	return r
-}
-
-// Reset restores the initial state. wasMember is true if the node belonged to a cluster before it
-// was restarted. Reset must not be called once the Controller is running.
-func (r *Roles) Reset(wasMember bool) {
-	r.current.Store(r.derive(mastership.Start(r.cfg.Settings.Config().NodeID, wasMember), raftnode.View{}))
 }
 
 // Subscribe registers functions to call after every refresh, whether or not the role has changed.
@@ -117,8 +111,8 @@ func (r *Roles) IsMaster() bool { return r.current.Load().Role.Master }
 // HasQuorum reports whether this node is in contact with a quorum.
 func (r *Roles) HasQuorum() bool { return r.current.Load().View.Quorum }
 
-// HandingOver reports whether a handover from this node is currently affecting clients.
-func (r *Roles) HandingOver() bool { return r.current.Load().HandingOver() }
+// Isolated reports whether this node can reach neither a quorum nor a master.
+func (r *Roles) Isolated() bool { return r.current.Load().Isolated }
 
 // ServingTerm returns the term in which this node serves as master, or 0 if it is not the master.
 func (r *Roles) ServingTerm() uint64 { return r.current.Load().ServingTerm() }
@@ -168,14 +162,14 @@ func (r *Roles) awaitingUsers() bool { return r.cfg.Store.Users() == nil }
 func (r *Roles) derive(s mastership.State, v raftnode.View) *State {
 	master := s.Master()
 	role := topology.Role{
-		Master:            master,
-		Loading:           !v.Ready && !master || r.awaitingUsers(),
-		DiskLow:           master && v.Pressure.DiskShort,
-		DiskFull:          master && v.Pressure.DiskFull,
-		HandingOver:       s.HandingOver(),
-		Forward:           !master && (s.HandingOver() || r.Forwards()),
-		Alone:             len(v.Voters) == 1 && v.Voters[0] == v.Self,
-		MistakenForMaster: s.MistakenForMaster(r.cfg.Clock.Boot()),
+		Master:      master,
+		Loading:     !v.Ready && !master || r.awaitingUsers(),
+		DiskLow:     master && v.Pressure.DiskShort,
+		DiskFull:    master && v.Pressure.DiskFull,
+		HandingOver: s.HandingOver(),
+		Forward:     !master && (s.HandingOver() || r.Forwards()),
+		Alone:       len(v.Voters) == 1 && v.Voters[0] == v.Self,
+		Isolated:    s.Isolated,
 	}
 	if m, ok := r.cfg.Members.Lookup(&v, v.Leader); ok && v.Leader != v.Self {
 		role.MasterHost, role.MasterPort, role.MasterTLSPort, role.LinkUp = m.DataHost, m.DataPort, m.DataTLS, true

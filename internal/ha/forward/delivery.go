@@ -22,21 +22,18 @@ type delivery struct {
 	wait  time.Duration // most recent backoff
 	conn  *Conn
 	part  *Part // nil if nothing is in flight
-	// shares is set if the batch changes shared state, such as ACL users. This node must then apply
-	// the change before replying.
-	shares bool
+	// awaitsApply is set if this node must apply the batch before replying, because the batch changes
+	// shared state, such as ACL users, or invalidates the client's cache.
+	awaitsApply bool
 }
 
-// late reports whether the client may have given up, because it has waited longer than lateAfter or
-// a handover is redirecting it. Only then is a half-closed connection taken to mean that the client
-// is gone. Some clients half-close after sending their commands and still read the replies.
-func (d *delivery) late() bool {
-	return d.relay.cfg.HandingOver() || clock.Mono() > d.since+lateAfter
+// mayBeAbandoned reports whether a half-closed connection means that the client is gone. That is
+// assumed if the client has waited longer than lateAfter or may have moved to a new master, and for
+// a blocking command, which must not pop an element for a disconnected client. Otherwise, the client
+// may be one of those that half-close after sending their commands and still read the replies.
+func (d *delivery) mayBeAbandoned() bool {
+	return d.batch.ExpectsMaster || d.batch.Requests[0].MayWait() || clock.Mono() > d.since+lateAfter
 }
-
-// blocks reports whether the batch is a blocking command such as BLPOP. Such a command must not pop
-// an element for a disconnected client.
-func (d *delivery) blocks() bool { return d.batch.Requests[0].MayWait() }
 
 // abandoned reports whether the client has disconnected and, if so, marks the remaining requests as
 // in doubt. When clients learn of a new master, they disconnect and retry their commands there, so
@@ -51,9 +48,11 @@ func (d *delivery) abandoned() bool {
 
 func (d *delivery) run() {
 	for d.from < d.total {
-		if d.part == nil && !d.send() {
-			return
+		if d.part == nil {
+			d.send()
+			continue
 		}
+
 		index, list, err := d.part.Wait(d.conn)
 		final, coded := errors.AsType[resp.Error](err)
 		switch {
@@ -77,15 +76,13 @@ func (d *delivery) run() {
 
 // onlyReads reports whether the part is read-only and thus safe to execute twice.
 func (d *delivery) onlyReads() bool {
-	return !slices.ContainsFunc(d.batch.Requests[d.from:d.part.To], func(r command.Request) bool {
-		return r.Exec != nil || r.Spec.Do.Route != command.RouteRead
-	})
+	return !slices.ContainsFunc(d.batch.Requests[d.from:d.part.To], isLogged)
 }
 
 // await waits until index is applied locally, if the batch requires that. The command has already
 // succeeded, so the client gets its reply even if this node lags and the wait times out.
 func (d *delivery) await(index uint64) {
-	if d.shares {
+	if d.awaitsApply {
 		ctx, cancel := d.relay.cfg.Timeouts.WithTimeout(d.relay.ctx, d.relay.cfg.MasterWait)
 		defer cancel()
 		_ = d.relay.cfg.Applied(ctx, index)
@@ -101,25 +98,39 @@ func (d *delivery) backoff() {
 	clock.Sleep(d.relay.ctx, d.wait)
 }
 
-// send sends the remaining requests to the master. It returns false if the batch was abandoned, was
-// submitted locally, or was rejected because no master could be reached in time.
-func (d *delivery) send() bool {
+// send makes one attempt to pass the remaining requests to the master. It sets d.part if they are in
+// flight to a peer.
+func (d *delivery) send() {
 	r := d.relay
 	ctx, cancel := context.WithTimeout(r.ctx, max(0, d.until-clock.Mono()))
 	defer cancel()
+
 	conn, self := r.Reach(ctx)
 	switch {
-	case (d.blocks() || d.late()) && d.abandoned():
-		return false
-	case self && d.from == 0:
-		r.cfg.Submit(d.batch)
-		return false
+	case d.mayBeAbandoned() && d.abandoned():
+	case self:
+		d.executeLocally()
 	case conn == nil:
 		d.reject()
-		return false
+	default:
+		d.conn, d.part = conn, conn.Send(d.batch, d.from)
 	}
-	d.conn, d.part = conn, conn.Send(d.batch, d.from)
-	return true
+}
+
+// executeLocally executes the remaining requests on this node, which has become the master or has
+// yet to notice that it was deposed. It uses a copy of the batch so that they can be retried.
+func (d *delivery) executeLocally() {
+	rest := command.NewBatch()
+	rest.Requests = slices.Clone(d.batch.Requests[d.from:])
+	rest.Abandoned, rest.Origin = d.batch.Abandoned, d.batch.Origin
+	d.relay.cfg.Execute(rest)
+	<-rest.Done()
+
+	list := make([]Result, len(rest.Requests))
+	for i := range rest.Requests {
+		list[i] = Result{rest.Requests[i].Outcome, rest.Requests[i].Reply}
+	}
+	d.complete(list)
 }
 
 // complete passes the master's results to the part's requests. Requests rejected because the peer
@@ -132,7 +143,7 @@ func (d *delivery) complete(list []Result) {
 			if i > 0 {
 				d.since = clock.Mono()
 			}
-			if clock.Mono() >= d.since+d.relay.cfg.MasterWait {
+			if clock.Mono() >= d.since+d.relay.cfg.MasterWait || d.relay.ctx.Err() != nil {
 				d.reject()
 				return
 			}
@@ -168,15 +179,7 @@ func notMaster(list []Result) bool {
 	return true
 }
 
-func (d *delivery) reject() {
-	for d.from < d.total {
-		why := resp.ErrReadOnly
-		if r := &d.batch.Requests[d.from]; r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
-			why = resp.ErrMasterDown
-		}
-		d.end(d.from+1, command.Rejected, resp.Err(why))
-	}
-}
+func (d *delivery) reject() { d.end(d.total, command.Rejected, resp.Err(resp.ErrNoMaster)) }
 
 // end completes all pending requests whose index is less than to.
 func (d *delivery) end(to int, o command.Outcome, reply resp.Value) {

@@ -61,9 +61,13 @@ func (e *Executor) Submit(b *command.Batch) {
 	go e.executeAccepted(b, rejected) // bounded by the confirmation and proposal timeouts
 }
 
+// isLogged reports whether r must go through the log. Otherwise it only reads.
+func isLogged(r command.Request) bool {
+	return r.Any(func(c *command.Call) bool { return c.Spec.Do.Route != command.RouteRead })
+}
+
 func (e *Executor) execute(b *command.Batch) {
-	logged := func(c *command.Call) bool { return c.Spec.Do.Route != command.RouteRead }
-	if slices.ContainsFunc(b.Requests, func(r command.Request) bool { return r.Any(logged) }) {
+	if slices.ContainsFunc(b.Requests, isLogged) {
 		e.cfg.Proposer.Submit(b)
 		return
 	}

@@ -20,7 +20,7 @@ type Route uint8
 // Possible routes.
 const (
 	Here     Route = iota // submit to the local Proposer, which accepts commands only on the master
-	Parked                // hold commands until the handover ends
+	Parked                // hold commands until the route changes
 	ToMaster              // forward to the current master
 )
 
@@ -39,7 +39,8 @@ type RelayConfig struct {
 	Self string // this node's ID
 
 	// The following functions serve clients while this node is the master.
-	Submit  func(b *command.Batch)
+	Submit  func(b *command.Batch) // see raftfsm.Proposer.Submit
+	Execute func(b *command.Batch) // see Executor.Submit
 	Expire  func(ctx context.Context, keys []store.ExpiredKey) error
 	Confirm func(ctx context.Context) error // confirms that this node is the master
 	Acked   func(index uint64) int64        // counts the replicas that have the log up to index
@@ -50,8 +51,9 @@ type RelayConfig struct {
 	Applied func(ctx context.Context, index uint64) error
 	// Master returns the master's ID, or "" if unknown.
 	Master func() string
-	// HandingOver reports whether this node is handing over leadership or did so recently.
-	HandingOver func() bool
+	// Isolated reports whether this node is cut off from the majority, so that waiting for a master
+	// would only keep clients from trying another node.
+	Isolated    func() bool
 	Dial        func(ctx context.Context, id string) (net.Conn, error)
 	DialTimeout time.Duration // short, because an unreachable master is soon replaced
 	MasterWait  time.Duration // how long a command waits for a master to accept it
@@ -60,8 +62,8 @@ type RelayConfig struct {
 }
 
 // Relay routes the commands that clients send to the data port. On the master they go to the log,
-// and during a handover they are parked. They are forwarded to the master after a handover, or at
-// all times if replica-mode is set to "forward". A Relay is safe for concurrent use.
+// and during a handover they are parked. Any other node forwards them to the master. A Relay is
+// safe for concurrent use.
 //
 // A forwarded read is retried if no response arrives. Other commands are retried only if they are
 // known not to have been executed: either they were never sent, or they were rejected by a node
@@ -72,6 +74,7 @@ type Relay struct {
 	ctx     context.Context // canceled by Close
 	stop    context.CancelFunc
 	wg      sync.WaitGroup // running deliveries
+	running atomic.Int64   // number of running deliveries
 	written atomic.Uint64
 	stats   struct{ forwarded, retries atomic.Uint64 }
 
@@ -174,14 +177,14 @@ func (r *Relay) Submit(b *command.Batch) {
 
 // sendLocked submits a batch locally or forwards it to the master, without blocking.
 func (r *Relay) sendLocked(b *command.Batch) {
-	if r.mu.route == Here && !b.ToMaster {
+	if r.mu.route == Here && !b.Resubmitted || r.mu.closed {
 		r.cfg.Submit(b)
 		return
 	}
 	b.Start()
 	now := clock.Mono()
-	d := delivery{relay: r, batch: b, total: len(b.Requests), until: now + r.cfg.MasterWait, since: now, shares: b.ChangesShared()}
-	if (d.blocks() || r.cfg.HandingOver()) && d.abandoned() {
+	d := delivery{relay: r, batch: b, total: len(b.Requests), until: now + r.cfg.MasterWait, since: now, awaitsApply: b.Caching || b.ChangesShared()}
+	if d.mayBeAbandoned() && d.abandoned() {
 		return
 	}
 	r.stats.forwarded.Add(1)
@@ -190,8 +193,16 @@ func (r *Relay) sendLocked(b *command.Batch) {
 			d.part = d.conn.Send(b, 0) // sent under the lock to keep batches in order
 		}
 	}
-	r.wg.Go(d.run)
+
+	r.running.Add(1)
+	r.wg.Go(func() {
+		defer r.running.Add(-1)
+		d.run()
+	})
 }
+
+// Busy reports whether any forwarded command has yet to complete. Parked commands do not count.
+func (r *Relay) Busy() bool { return r.running.Load() > 0 }
 
 // wrote advances the index returned by Relay.Written.
 func (r *Relay) wrote(index uint64) {
@@ -256,16 +267,11 @@ func (r *Relay) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 // index from the master, and waits until that index is applied locally. It retries until
 // MasterWait elapses.
 func (r *Relay) syncWithMaster(ctx context.Context, local func(ctx context.Context) error, remote func(c *Conn, ctx context.Context) (uint64, error)) error {
-	if r.Route() == Here {
-		err := local(ctx)
-		if err == nil || r.Route() == Here {
-			return err
-		}
+	if r.Route() == Here && local(ctx) == nil {
+		return nil
 	}
+
 	return r.retry(ctx, func(ctx context.Context) error {
-		if r.Route() != ToMaster {
-			return local(ctx) // this node may still be the master, or may have become it again
-		}
 		conn, self := r.Reach(ctx)
 		switch {
 		case self:
@@ -302,22 +308,23 @@ func (r *Relay) CallMaster(ctx context.Context, local func(ctx context.Context, 
 	}
 }
 
-// retry calls try until it succeeds or MasterWait elapses. try must be idempotent.
+// retry calls try until it succeeds, MasterWait elapses or the node is isolated. try must be
+// idempotent.
 func (r *Relay) retry(ctx context.Context, try func(ctx context.Context) error) error {
 	ctx, cancel := r.cfg.Timeouts.WithTimeout(ctx, r.cfg.MasterWait)
 	defer cancel()
 	defer context.AfterFunc(r.ctx, cancel)() //nolint:contextcheck // also canceled by Close
 	for {
 		err := try(ctx)
-		if err == nil || !clock.Sleep(ctx, retryPause) {
+		if err == nil || r.cfg.Isolated() || !clock.Sleep(ctx, retryPause) {
 			return err
 		}
 	}
 }
 
 // Reach returns a connection to the master. If this node is the master, it returns nil and true. If
-// ctx is done first, it returns nil and false. It polls with backoff, because during an outage
-// every client may be waiting here, and the election needs the CPU.
+// ctx is done first or the node is isolated, it returns nil and false. It polls with backoff,
+// because during an outage every client may be waiting here, and the election needs the CPU.
 func (r *Relay) Reach(ctx context.Context) (conn *Conn, self bool) {
 	for wait := retryPause; ; wait = min(2*wait, maxRetryPause) {
 		switch id := r.cfg.Master(); id {
@@ -329,7 +336,7 @@ func (r *Relay) Reach(ctx context.Context) (conn *Conn, self bool) {
 				return conn, false
 			}
 		}
-		if !clock.Sleep(ctx, wait) {
+		if !clock.Sleep(ctx, wait) || r.cfg.Isolated() {
 			return nil, false
 		}
 	}

@@ -129,14 +129,14 @@ type relayRig struct {
 	master      atomic.Pointer[string]
 	here        []string // keys submitted to the local Proposer
 	waited      atomic.Uint64
-	handsOver   atomic.Bool
+	isolated    atomic.Bool
 	conns       sync.Map
 	unreachable sync.Map // IDs of unreachable nodes
 }
 
 func newRelayRig(tb testing.TB) *relayRig {
 	tb.Helper()
-	r := &relayRig{tb: tb, nodes: map[string]*fakePeer{"n2": {outcome: command.Replied}, "n3": {outcome: command.Replied}}}
+	r := &relayRig{tb: tb, nodes: map[string]*fakePeer{"n1": {outcome: command.Replied}, "n2": {outcome: command.Replied}, "n3": {outcome: command.Replied}}}
 	r.follow("n2")
 	r.Relay = NewRelay(RelayConfig{
 		Self: "n1", DialTimeout: time.Second, MasterWait: 2 * time.Second,
@@ -153,10 +153,11 @@ func newRelayRig(tb testing.TB) *relayRig {
 			r.waited.Store(index)
 			return nil
 		},
-		Acked:       func(uint64) int64 { return 2 },
-		Versions:    func(context.Context, int, [][]byte) ([]uint64, error) { return nil, errElsewhere },
-		Master:      func() string { return *r.master.Load() },
-		HandingOver: r.handsOver.Load,
+		Acked:    func(uint64) int64 { return 2 },
+		Versions: func(context.Context, int, [][]byte) ([]uint64, error) { return nil, errElsewhere },
+		Master:   func() string { return *r.master.Load() },
+		Isolated: r.isolated.Load,
+		Execute:  r.nodes["n1"].Submit,
 		Dial: func(ctx context.Context, id string) (net.Conn, error) {
 			if _, down := r.unreachable.Load(id); down {
 				<-ctx.Done()
@@ -408,16 +409,15 @@ func TestAbandonedCommandsAreDropped(t *testing.T) {
 }
 
 // Commands are still executed if the client half-closes its connection after sending them. There
-// are two exceptions: commands sent during a handover, because the client may have moved to the new
+// are two exceptions: commands for a former master, because the client may have moved to the new
 // master, and blocking commands, which must not pop an element for a client that may be gone.
 func TestHalfClosedClientsAreServed(t *testing.T) {
-	scenario := func(t testing.TB, handingOver bool, wait store.WaitID, want command.Outcome) {
+	scenario := func(t testing.TB, expectsMaster bool, wait store.WaitID, want command.Outcome) {
 		r := newRelayRig(t)
-		r.handsOver.Store(handingOver)
 		r.SetRoute(ToMaster)
 		for range 2 { // without and with an existing connection to the master
 			b := r.setBatch("a")
-			b.Requests[0].Wait = wait
+			b.Requests[0].Wait, b.ExpectsMaster = wait, expectsMaster
 			b.Abandoned = func() bool { return true }
 			r.Submit(b)
 			r.want(b, want)
@@ -460,8 +460,8 @@ func TestCommandsAbandonedDuringRetryAreDropped(t *testing.T) {
 func TestReadsWaitForTheMastersIndex(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].index = 1234
-	if err := r.Confirm(t.Context()); !errors.Is(err, errElsewhere) {
-		t.Errorf("with route Here on a non-master: %v", err)
+	if err := r.Confirm(t.Context()); err != nil || r.waited.Swap(0) != 1234 {
+		t.Errorf("on a master that has yet to notice that it was deposed: %v", err)
 	}
 	r.SetRoute(ToMaster)
 	if err := r.Confirm(t.Context()); err != nil || r.waited.Load() != 1234 {
@@ -473,5 +473,53 @@ func TestReadsWaitForTheMastersIndex(t *testing.T) {
 	}
 	if list, err := r.Versions(t.Context(), 0, byteArgs("a", "b")); err != nil || len(list) != 2 {
 		t.Errorf("versions %v, %v", list, err)
+	}
+}
+
+// P8: a resubmitted batch reaches the next master even if this node still considers itself the master.
+func TestResubmittedCommandsWaitForTheNextMaster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRelayRig(t)
+		r.follow("n1")
+		r.nodes["n1"].set(command.Rejected)
+		b := r.setBatch("a", "b")
+		b.Resubmitted = true
+		r.Submit(b)
+		synctest.Wait()
+
+		r.follow("n2")
+		r.want(b, command.Replied, command.Replied)
+		if got := r.nodes["n2"].executed(); len(got) != 2 || len(r.here) != 0 {
+			t.Errorf("n2 executed %v, and this node %v", got, r.here)
+		}
+	})
+}
+
+// P8: an isolated node does not make its clients wait for a master.
+func TestIsolatedNodeRejectsCommandsPromptly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRelayRig(t)
+		r.follow("")
+		r.isolated.Store(true)
+		r.SetRoute(ToMaster)
+
+		start := time.Now()
+		r.want(r.submit("a"), command.Rejected)
+		if err := r.Confirm(t.Context()); err == nil || time.Since(start) >= r.cfg.MasterWait {
+			t.Errorf("Confirm = %v after %v", err, time.Since(start))
+		}
+	})
+}
+
+// A caching client gets the reply to a write only once this node can invalidate its cache.
+func TestCachingClientsWaitForLocalApply(t *testing.T) {
+	r := newRelayRig(t)
+	r.SetRoute(ToMaster)
+	b := r.setBatch("a")
+	b.Caching = true
+	r.Submit(b)
+	r.want(b, command.Replied)
+	if got := r.waited.Load(); got != 77 {
+		t.Errorf("waited for index %d, want 77", got)
 	}
 }

@@ -46,7 +46,7 @@ func TestCommandsAreRejectedWithoutMaster(t *testing.T) {
 		}
 		r.Submit(b)
 		r.want(b, command.Rejected, command.Rejected)
-		for i, want := range []resp.Error{resp.ErrReadOnly, resp.ErrMasterDown} {
+		for i, want := range []resp.Error{resp.ErrReadOnly, resp.ErrNoMaster} {
 			if got := string(b.Requests[i].Reply.Bytes()); got != string(want) {
 				t.Errorf("request %d: %s", i, got)
 			}

@@ -67,6 +67,8 @@ func (e Done) apply(m *machine) {
 		h.Step = Settling
 	case h.Step == Settling && e.Result == Failed:
 		h.Step = Moving
+	case h.Step == Moving:
+		h.Step = Announcing
 	default: // the handover is over, or the node is shutting down anyway
 		m.endHandover()
 		if e.Result == Stuck {
@@ -75,13 +77,12 @@ func (e Done) apply(m *machine) {
 	}
 }
 
-// endHandover closes the remaining connections, unless this node is still the master. New
-// connections are held meanwhile: a client whose reads were forwarded to the master must not read
-// this node's stale state on the same connection.
+// endHandover releases the held commands and, unless this node is still the master, starts draining
+// the remaining connections.
 func (m *machine) endHandover() {
 	m.Handover = Handover{}
+	m.do(PublishRole)
 	if !m.Master() {
-		m.do(HoldClients, CloseClients)
+		m.do(DrainClients)
 	}
-	m.do(PublishRole, AcceptClients)
 }

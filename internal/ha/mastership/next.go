@@ -13,8 +13,8 @@ type Action uint8
 
 // Possible actions.
 const (
-	// CloseClients closes all connections to the data port.
-	CloseClients Action = iota
+	// CloseMasterOnly closes the connections that a deposed master cannot serve by forwarding.
+	CloseMasterOnly Action = iota
 	// CloseGate makes the Proposer reject all requests.
 	CloseGate
 	// PublishRole makes the new state visible to clients and reroutes their commands.
@@ -26,10 +26,11 @@ const (
 	InformCluster
 	// CancelHandover cancels the current handover step's job.
 	CancelHandover
-	// HoldClients holds new connections until the next AcceptClients action.
-	HoldClients
-	// AcceptClients stops turning clients away and closes the held connections.
-	AcceptClients
+	// DrainClients starts disconnecting the clients that still consider this node the master. Until
+	// then, their commands are forwarded.
+	DrainClients
+	// ReleaseClients ends all waits for a master, so that clients try another node.
+	ReleaseClients
 	// StopNode stops the process because Raft no longer accepts entries.
 	StopNode
 )
@@ -65,10 +66,6 @@ func Next(s State, e Event) (State, []Action, error) {
 	return m.State, m.actions, nil
 }
 
-// staleRouteTime is how long a proxy may keep routing clients to a former master. By default
-// HAProxy checks every 2 s and acts after three failures, one of which may be a timeout.
-const staleRouteTime = 15 * time.Second
-
 // Observed is a point-in-time observation of a node and its cluster. Observations are
 // level-triggered, so missing one is harmless.
 type Observed struct {
@@ -81,16 +78,11 @@ type Observed struct {
 	Open        uint64 // term for which the Proposer's gate is open; 0 if closed
 	// Agreed is set if the cluster package considers this node the established leader of Term.
 	Agreed  bool
-	Ready   bool          // the node has caught up since it started
 	Master  string        // master to report to clients; "" if none
 	Silence time.Duration // time since State.LastMaster last responded
 }
 
 func (o Observed) apply(m *machine) {
-	if m.Master() || m.HandingOver() || m.Restarted {
-		m.MistakenUntil = o.Now + staleRouteTime
-	}
-	m.Restarted = m.Restarted && !o.Ready
 	if why := o.stepDownReason(&m.State); why != "" {
 		m.stepDown(why)
 		o.Open = 0 // stepDown closes the gate
@@ -111,6 +103,7 @@ func (o Observed) apply(m *machine) {
 	case m.MasterlessSince == 0:
 		m.MasterlessSince = o.Now
 	}
+	m.checkIsolation(&o)
 }
 
 // stepDownReason returns why the master must step down, or "" if it need not. The cluster package
@@ -128,18 +121,35 @@ func (o *Observed) stepDownReason(s *State) string {
 	return ""
 }
 
-// stepDown gives up mastership. Connections are closed before the role changes, so that a client
-// never sees the node change from master to replica on one connection. During a handover,
-// connections stay open and their commands are forwarded.
+// stepDown gives up mastership. Connections stay open at first, so that the commands that clients
+// have already sent are forwarded to the next master instead of failing.
 func (m *machine) stepDown(why string) {
 	m.Phase, m.Why = Follower, why
+	m.do(CloseGate, PublishRole)
+
 	if m.HandingOver() {
 		m.Why = "handing over to " + m.Handover.To
-		m.do(CloseGate, PublishRole)
 		return
 	}
-	// CloseClients runs twice, to catch clients that connect before the new role is published.
-	m.do(CloseClients, CloseGate, PublishRole, CloseClients)
+	m.do(CloseMasterOnly, DrainClients)
+}
+
+// checkIsolation decides whether the node is cut off from the majority. Silence proves nothing if
+// the node itself has just started or was suspended, so it must have been listening for a window.
+func (m *machine) checkIsolation(o *Observed) {
+	// A running node makes at least two observations per window.
+	if m.ObservedAt == 0 || o.Now-m.ObservedAt > o.Window*3/4 {
+		m.RunningSince = o.Now
+	}
+	m.ObservedAt = o.Now
+
+	switch {
+	case o.Quorum || o.Master != "":
+		m.Isolated = false
+	case !m.Isolated && o.Now-m.RunningSince >= o.Window:
+		m.Isolated = true
+		m.do(ReleaseClients)
+	}
 }
 
 func (m *machine) becomeFollower(term uint64) {

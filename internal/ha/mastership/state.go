@@ -39,7 +39,8 @@ const (
 	Pausing         // hold client commands and wait for the log to drain
 	Electing        // transfer leadership and wait until the successor is the master
 	Settling        // the handover failed: determine the current master
-	Moving          // another node is the master: forward commands and redirect clients to it
+	Moving          // another node is the master: forward commands while eager clients disconnect
+	Announcing      // hold client commands while clients learn of the new master
 )
 
 // Handover is the old master's view of a planned failover.
@@ -73,14 +74,10 @@ type State struct {
 	LastReported    time.Duration // last time at which LastMaster was still current
 	MasterlessSince time.Duration // when the master became unknown; 0 while one is known
 
-	// Restarted is set after a restart, until the node has caught up. The node may have been the
-	// master before, so clients may still be routed to it.
-	Restarted     bool
-	MistakenUntil time.Duration // until this time, clients may mistake this node for the master
+	Isolated     bool          // the node can reach neither a quorum nor a master
+	ObservedAt   time.Duration // time of the last observation
+	RunningSince time.Duration // when the process started or last resumed from a suspension
 }
-
-// Start returns a node's initial state. restarted is true if the node was already a cluster member.
-func Start(self string, restarted bool) State { return State{Self: self, Restarted: restarted} }
 
 // Master reports whether the node serves clients as the master.
 func (s *State) Master() bool { return s.Phase >= Promoted }
@@ -94,13 +91,8 @@ func (s *State) ServingTerm() uint64 {
 }
 
 // HandingOver reports whether a handover from this node is affecting clients. Their commands are
-// held until the Moving step and then forwarded to the new master.
+// held, except in the Moving step.
 func (s *State) HandingOver() bool { return s.Handover.Step >= Pausing }
-
-// MistakenForMaster reports whether clients may wrongly expect this node to be the master.
-func (s *State) MistakenForMaster(now time.Duration) bool {
-	return !s.Master() && (s.Restarted || now < s.MistakenUntil)
-}
 
 // ForwardTarget returns the node to forward commands to. leader is the master that is reported to
 // clients, or "" if there is none, and term is the current term. A successor starts accepting

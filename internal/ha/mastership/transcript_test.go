@@ -20,11 +20,11 @@ var rewrite = flag.Bool("rewrite", false, "update the transcripts with the actua
 
 var (
 	phases  = []string{"follower", "elected", "establishing", "promoted", "serving"}
-	steps   = []string{"", "preparing", "pausing", "electing", "settling", "moving"}
+	steps   = []string{"", "preparing", "pausing", "electing", "settling", "moving", "announcing"}
 	results = []string{"ok", "failed", "stuck"}
 	actions = []string{
-		"close-clients", "close-gate", "publish-role", "establish", "inform-cluster",
-		"cancel-handover", "hold-clients", "accept-clients", "stop-node",
+		"close-master-only", "close-gate", "publish-role", "establish", "inform-cluster",
+		"cancel-handover", "drain-clients", "release-clients", "stop-node",
 	}
 )
 
@@ -82,8 +82,7 @@ type harness struct {
 
 // event executes one line of a transcript:
 //
-//	start NODE                the node starts for the first time
-//	restart NODE              the node starts as an existing member
+//	start NODE                the node starts
 //	observe [NAME=VALUE…]     the node observes its cluster, with these changes
 //	attempted                 the attempt to commit the establishing entry finishes
 //	begin NODE [leaving]      a handover to NODE starts
@@ -93,8 +92,8 @@ type harness struct {
 func (s *harness) event(args []string) string {
 	last := func(arg string) bool { return args[len(args)-1] == arg }
 	switch args[0] {
-	case "start", "restart":
-		s.state = mastership.Start(args[1], args[0] == "restart")
+	case "start":
+		s.state = mastership.State{Self: args[1]}
 		s.observed = mastership.Observed{Now: time.Hour, Window: 500 * time.Millisecond}
 		return s.format(nil)
 	case "observe":
@@ -131,7 +130,7 @@ func (s *harness) change(text string) {
 	name, value, _ := strings.Cut(text, "=")
 	flags := map[string]*bool{
 		"elected": &s.observed.Elected, "transferred": &s.observed.Transferred, "quorum": &s.observed.Quorum,
-		"agreed": &s.observed.Agreed, "ready": &s.observed.Ready,
+		"agreed": &s.observed.Agreed,
 	}
 	switch name {
 	case "after", "silence":
@@ -185,8 +184,8 @@ func (s *harness) format(todo []mastership.Action) string {
 	if h := &s.state.Handover; h.Step != mastership.NoHandover {
 		text += fmt.Sprintf(", handover to %s: %s", h.To, steps[h.Step])
 	}
-	if s.state.MistakenForMaster(s.observed.Now) {
-		text += ", mistaken for master"
+	if s.state.Isolated {
+		text += ", isolated"
 	}
 	for i, a := range todo {
 		if i == 0 {
@@ -204,6 +203,12 @@ func checkStep(t testing.TB, prev, next *mastership.State, open uint64, todo []m
 		at, published := slices.Index(todo, a), slices.Index(todo, mastership.PublishRole)
 		return at >= 0 && (published < 0 || at < published)
 	}
+	// The drain selects connections by the published role.
+	drains := slices.Contains(todo, mastership.DrainClients) && !before(mastership.DrainClients)
+
+	if next.Isolated && next.Master() {
+		t.Error("an isolated node is the master")
+	}
 	if next.Master() && !prev.Master() && open != next.Term {
 		t.Errorf("master of term %d while the gate is open for %d", next.Term, open)
 	}
@@ -211,27 +216,27 @@ func checkStep(t testing.TB, prev, next *mastership.State, open uint64, todo []m
 		if !before(mastership.CloseGate) {
 			t.Errorf("role changed before the gate was closed: %v", todo)
 		}
-		if !next.HandingOver() && !before(mastership.CloseClients) {
-			t.Errorf("role changed before connections were closed: %v", todo)
+		if !next.HandingOver() && (!drains || !slices.Contains(todo, mastership.CloseMasterOnly)) {
+			t.Errorf("step-down left connections open: %v", todo)
 		}
 	}
-	if prev.HandingOver() && !next.HandingOver() && !next.Master() && (!before(mastership.HoldClients) || !before(mastership.CloseClients)) {
+	if prev.HandingOver() && !next.HandingOver() && !next.Master() && !drains {
 		t.Errorf("handover left connections open: %v", todo)
 	}
 }
 
-// For any event sequence, connections and the gate close before the role changes, and a node
-// never becomes the master without the term's establishing entry.
+// For any event sequence, the gate closes before the role changes, clients are drained afterward,
+// and a node never becomes the master without the term's establishing entry.
 func TestAnyOrderOfEventsIsSafe(t *testing.T) {
 	random := testkit.Rand(t)
 	yes := func() bool { return random.IntN(4) > 0 }
-	state := mastership.Start("n1", yes())
+	state := mastership.State{Self: "n1"}
 	var observed mastership.Observed
 	masters := 0
 	for range 100_000 {
 		observed.Now += time.Duration(random.IntN(100)) * time.Millisecond
 		observed.Window = 500 * time.Millisecond
-		observed.Elected, observed.Quorum, observed.Agreed, observed.Ready = yes(), yes(), yes(), yes()
+		observed.Elected, observed.Quorum, observed.Agreed = yes(), yes(), yes()
 		if !yes() {
 			observed.Term++
 		}

@@ -105,6 +105,7 @@ type attributes struct {
 	Promotion *status.Change    `json:"Took,omitempty"`
 	// NotReady is negated because release 0.1.0 does not report readiness.
 	NotReady bool `json:",omitempty"`
+	Forwards bool `json:",omitempty"` // replica-mode is "forward"; release 0.1.0 does not report it
 }
 
 type record struct {
@@ -132,6 +133,7 @@ func (r *Registry) Encode(hashes map[string]string, ready bool) []byte {
 		Hashes:    hashes,
 		Promotion: r.promotion.Load(),
 		NotReady:  !ready,
+		Forwards:  r.settings.Config().ReplicaMode == config.ReplicaForward,
 	}}
 
 	raw, err := json.Marshal(local.wire())

@@ -56,10 +56,17 @@ func (r Replication) Replicas() []topology.ReplicaState {
 	return list
 }
 
-// CountAcked returns the number of replicas that have acknowledged the log up to index.
+// CountAcked returns the number of reachable replicas that have synced the log up to index. A
+// replica that serves reads from its own state must also have applied it, because clients use WAIT
+// to read their writes from replicas.
 func (r Replication) CountAcked(index uint64) (count int64) {
-	for _, replica := range r.Replicas() {
-		if replica.Acked >= index {
+	v := r.raft.View()
+	for i := range v.Peers {
+		p := &v.Peers[i]
+		if !p.Contact || r.raft.Acked(p.ID) < index {
+			continue
+		}
+		if r.registry.peerRecord(p).attrs.Forwards || r.raft.HasApplied(p.ID, index) {
 			count++
 		}
 	}

@@ -6,6 +6,7 @@ var Durable = &Reason{Superseded, "every write is persisted on a majority of nod
 // Reasons why directives have no effect. They appear in logs, check-config output and the docs.
 var (
 	gracefulShutdown = &Reason{Superseded, "a master hands over leadership before it shuts down, and no acknowledged write is lost"}
+	replicaMode      = &Reason{Superseded, "replicas forward reads and writes to the master unless replica-mode is set to redis"}
 	neverChanged     = &Reason{NotApplicable, "Holdfast never allows CONFIG SET to change dir or dbfilename"}
 	ownFormats       = &Reason{NotApplicable, "Holdfast uses its own log and snapshot formats"}
 	raftReplication  = &Reason{NotApplicable, "nodes replicate through Raft"}
@@ -146,8 +147,8 @@ var directives = []Directive{
 	{Name: "repl-timeout", Default: "60", Syntax: Number, Reason: raftReplication},
 	{Name: "replica-full-sync-buffer-limit", Default: "0", Syntax: Size, Reason: raftReplication, Hidden: true},
 	{Name: "replica-lazy-flush", Alias: "slave-lazy-flush", Default: "no", Syntax: YesNo, Reason: raftReplication},
-	{Name: "replica-read-only", Alias: "slave-read-only", Default: "yes", Syntax: YesNo, Pinned: true, Reason: raftReplication},
-	{Name: "replica-serve-stale-data", Alias: "slave-serve-stale-data", Default: "yes", Syntax: YesNo, Pinned: true, Reason: raftReplication},
+	{Name: "replica-read-only", Alias: "slave-read-only", Default: "yes", Syntax: YesNo, Reason: replicaMode},
+	{Name: "replica-serve-stale-data", Alias: "slave-serve-stale-data", Default: "yes", Syntax: YesNo, Reason: replicaMode},
 
 	{Name: "array-slice-size", Default: "4096", Syntax: Number, Reason: encodings, Hidden: true},
 	{Name: "array-sparse-kmax", Default: "10", Syntax: Number, Reason: encodings, Hidden: true},

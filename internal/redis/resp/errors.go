@@ -301,15 +301,12 @@ func truncate(b []byte, limit int) string {
 
 // Errors specific to Holdfast.
 const (
-	// ErrInDoubt means that leadership was lost while the command was being replicated. Client
-	// libraries do not retry on this code, since a retry could execute the command twice.
+	// ErrInDoubt means that leadership was lost while the command was being replicated. Only
+	// administrative commands receive it. For the others, the connection closes without a reply.
 	ErrInDoubt = Error("INDOUBT leadership was lost during replication; the command may or may not have been executed")
 	// ErrCommitTimeout means that a command was not committed in time, although the node is still
 	// the leader.
 	ErrCommitTimeout = Error("INDOUBT timed out waiting for a quorum to commit the command; it may or may not have been executed")
-	// ErrNotProposed means that the master could not add a command to the log, for example because
-	// an earlier command on the connection is in doubt.
-	ErrNotProposed = Error("TRYAGAIN Not executed: the master could not add the command to its log")
 	// ErrInternal is the reply to a command that panicked. The command's changes have been rolled
 	// back.
 	ErrInternal = Error("ERR internal error")
@@ -349,9 +346,9 @@ const (
 	// ErrAbandoned is returned for an expensive read whose client closed its side of the connection
 	// while the read was queued.
 	ErrAbandoned = Error("ERR read canceled because the server is busy and the client has closed its side of the connection")
-	// ErrMasterDown is returned for a read when this node cannot reach a quorum and the result
-	// might therefore be stale. A Redis replica that has lost its master uses the same code.
-	ErrMasterDown = Error("MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry.")
+	// ErrNoMaster is returned for a command that this node can neither serve nor forward. LOADING is
+	// the code that the most libraries treat as temporary, whereas MASTERDOWN stops a Celery worker.
+	ErrNoMaster = Error("LOADING This node cannot reach a master. The command was not executed and is safe to retry.")
 )
 
 // IsTooLarge reports whether err means that a request had no effect because it exceeded the work,

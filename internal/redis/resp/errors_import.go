@@ -20,8 +20,12 @@ const (
 const (
 	ErrSyncing = Error("LOADING This cluster is still copying its dataset from another server. " +
 		"Run 'holdfast status' for details.")
-	ErrFencedRead = Error("MASTERDOWN This cluster is fenced, so its data may be stale. " +
-		"Run 'holdfast status' for details.")
+	ErrFencedRead = Error("MASTERDOWN " + fencedRead)
+	// ErrFencedReply is what clients receive instead of ErrFencedRead, whose text cannot change
+	// because scripts see it. ErrNoMaster explains the code.
+	ErrFencedReply = Error("LOADING " + fencedRead)
+
+	fencedRead = "This cluster is fenced, so its data may be stale. Run 'holdfast status' for details."
 )
 
 // ErrResuming is the error for reads and writes while a primary checks whether its peer took over

@@ -1,0 +1,93 @@
+package respserver
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+)
+
+// This file decides what a client sees if the node can neither serve nor forward its command, or
+// does not know the command's outcome. docs/adr/0077-forwarding.md explains the choices.
+
+const loadingPollInterval = 10 * time.Millisecond
+
+// awaitLoaded delays a data command while a forwarding node is catching up. Clients that reconnect
+// to a restarted node would otherwise fail the commands that they queued while it was down. The node
+// cannot forward yet, because it may have authenticated the client with an outdated password.
+func (c *client) awaitLoaded(e *entry) {
+	role := &c.state.role
+	if !role.Loading || !c.sess.authorized || c.cluster || e.spec.Do.Route == command.RouteLocal {
+		return
+	}
+
+	c.state.waitDeadline = cmp.Or(c.state.waitDeadline, now()+c.srv.cfg.LoadingWait)
+	for role.Loading && role.Forward && !role.Isolated && now() < c.state.waitDeadline {
+		if c.lc.is(stateClosing) || !clock.Sleep(c.lc.ctx, loadingPollInterval) {
+			return
+		}
+		c.loadRole()
+	}
+}
+
+// explainRefusal returns the reply to send in place of reply. If reply means that the node cannot
+// serve the client, the connection closes after the pipeline, because some libraries look for the
+// master again only then. The cause of an outage is appended, which is safe because libraries match
+// only on the prefix.
+func (c *client) explainRefusal(reply resp.Value) resp.Value {
+	if !reply.IsError() {
+		return reply
+	}
+
+	text := resp.Error(reply.Bytes())
+	if text == resp.ErrFencedRead {
+		text = resp.ErrFencedReply
+	}
+	if code := resp.Code(text); code != "READONLY" && code != "LOADING" && code != "MASTERDOWN" {
+		return reply
+	}
+
+	// On a node that is serving, such an error was made up by a script.
+	serving := c.state.role.ActsAsMaster() && c.srv.primacy().Writable() && text != resp.ErrNoMaster && text != resp.ErrLoading
+	if !serving && !c.info.survivesFence() {
+		c.refused = true
+	}
+
+	if c.srv.cfg.Outage != nil && (text == resp.ErrReadOnly || text == resp.ErrNoMaster) {
+		if why := c.srv.cfg.Outage(); why != "" {
+			text += " " + resp.Error(why)
+		}
+	}
+	return resp.Err(text)
+}
+
+func isError(reply resp.Value, err resp.Error) bool {
+	return reply.IsError() && string(reply.Bytes()) == string(err)
+}
+
+func isInDoubt(reply resp.Value) bool {
+	return isError(reply, resp.ErrInDoubt) || isError(reply, resp.ErrCommitTimeout)
+}
+
+var errUnanswered = errors.New("a command is in doubt")
+
+// endInDoubt sends the replies that precede step s, whose outcome is unknown, and closes the
+// connection. An application gets no reply to s, as when a Redis server crashes, because that is the
+// only unknown outcome that libraries are prepared for. An operator gets the error.
+func (c *client) endInDoubt(s *step, reply resp.Value) {
+	if s.call.Spec.Has(command.FlagAdmin) {
+		c.replies.write(reply, s.muted)
+	}
+	if c.replies.flush() != nil {
+		return
+	}
+
+	c.replies.err = errUnanswered
+	c.lc.bits.Or(stateLinger)
+	if !c.sock.HungUp() && c.srv.limits.inDoubt.allow(c.srv.tick.Load()) {
+		c.srv.cfg.Log.Warn("closing client: the outcome of its command is unknown", "client", c.id, "err", string(reply.Bytes()))
+	}
+}
