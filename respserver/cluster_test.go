@@ -108,19 +108,29 @@ func TestReplicaRedirectsClusterClients(t *testing.T) {
 	})
 	runExchanges(t, others.dial(t), []exchange{
 		{"GET foo", "null"},
-		{"SET foo 1", readOnlyErr},
 		{"READONLY", clusterDisabled},
 		{"ASKING", clusterDisabled},
 		{"CLUSTER KEYSLOT foo", clusterDisabled},
 		{"CLUSTER COUNTKEYSINSLOT 1", clusterDisabled},
 		{"MGET foo bar", "[null null]"},
 		{"SELECT 1", "OK"},
+		{"SET foo 1", readOnlyErr},
 	})
 	shard.moveTo("")
 	clients.dial(t).want("GET foo", "!CLUSTERDOWN The cluster is down")
-	clients.node.setRole(topology.Role{Forward: true})
+
+	clients.node.setRole(topology.Role{Forward: true, HandingOver: true})
 	if before := shard.calls.Load(); clients.dial(t).do("SET foo 1") != "OK" || shard.calls.Load() != before {
-		t.Error("a forwarding node redirected a client")
+		t.Error("a client was redirected before the new master was announced")
+	}
+
+	// A forwarding replica redirects too, but forwards the reads that it is allowed to serve.
+	shard.moveTo("10.0.0.2:700")
+	clients.node.setRole(topology.Role{Forward: true})
+	views := clients.node.views.Load()
+	runExchanges(t, clients.dial(t), []exchange{{"GET foo", movedFoo}, {"READONLY", "OK"}, {"GET foo", "1"}})
+	if clients.node.views.Load() != views {
+		t.Error("a forwarding replica read its own state")
 	}
 }
 
@@ -290,6 +300,7 @@ func TestReplicaRedirectsScripts(t *testing.T) {
 	const script = "EVAL return(redis.call('get','foo')) 0"
 	runExchanges(t, p, []exchange{{"SET foo 1", "OK"}, {script, "1"}})
 	w.stepDown()
+	p = clients.dial(t)
 	runExchanges(t, p, []exchange{{script, "!MOVED 0 10.0.0.2:700"}, {"READONLY", "OK"}, {script, "1"}})
 }
 

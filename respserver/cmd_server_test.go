@@ -139,6 +139,7 @@ func TestWait(t *testing.T) {
 	r.node.twoReplicas(r.node.Index())
 	p.wantAll(":1", "PONG")
 	r.node.setRole(topology.Role{LinkUp: true})
+	p = r.dial(t)
 	if got := p.do("WAIT 1 0"); !strings.HasPrefix(got, "!ERR WAIT cannot be used with replica instances.") {
 		t.Error(got)
 	}

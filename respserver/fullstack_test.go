@@ -413,5 +413,5 @@ func TestErrorsIncludeOutageReason(t *testing.T) {
 	p := w.dial(t)
 	p.want("SET k 1", readOnly)
 	why.Store(new("NO MASTER for 42 s."))
-	r.dial(t).want("SET k 1", readOnly+" NO MASTER for 42 s.")
+	w.dial(t).want("SET k 1", readOnly+" NO MASTER for 42 s.")
 }

@@ -43,7 +43,7 @@ func TestWritesAreRejectedWhenOutOfMemory(t *testing.T) {
 	reads.want("EXEC", "[1 :0]")
 	p.want("DEL a", ":1")
 	r.node.setRole(topology.Role{})
-	p.want("SET a 4", readOnly)
+	r.dial(t).want("SET a 4", readOnly)
 	r.node.setRole(topology.Role{Master: true})
 	short.Store(false)
 	p.want("SET a 5", "OK")

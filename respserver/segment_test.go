@@ -140,9 +140,9 @@ func modelCommand(rnd *rand.Rand, model map[string]string) (line, reply string) 
 func TestReplicaReadsLocallyAndRejectsWrites(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	p := r.dial(t)
-	p.want("SET a 1", "OK")
+	r.dial(t).want("SET a 1", "OK")
 	r.node.setRole(topology.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true})
+	p := r.dial(t)
 	p.send("GET a", "SET a 2", "GET a", "INCR a")
 	p.wantAll("1", readOnly, "1", readOnly)
 	if n := r.node.confirms.Load(); n != 0 {
@@ -183,8 +183,9 @@ func TestUnconfirmedReadsFail(t *testing.T) {
 	r.node.loseTerm(errNotMaster)
 	p.send("GET a", "PING", "KEYS *", "WATCH a")
 	p.wantAll(noMaster, "PONG", noMaster, noMaster)
+	p.wantClosed()
 	r.node.loseTerm(nil)
-	p.want("GET a", "null")
+	r.dial(t).want("GET a", "null")
 }
 
 func TestLocalReadsAreNotConfirmed(t *testing.T) {
@@ -207,7 +208,7 @@ func TestLoadingNodeRejectsCommands(t *testing.T) {
 	r.node.setRole(topology.Role{Loading: true})
 	p.send("GET a", "SET a 1", "SELECT 1", "MULTI", "GET a", "EXEC", "WAIT 0 0", "PING")
 	p.wantAll(loading, loading, "OK", "OK", loading, "!EXECABORT Transaction discarded because of previous errors.", loading, loading)
-	if got := p.do("INFO persistence"); !strings.Contains(got, "loading:1\r\n") {
+	if got := r.dial(t).do("INFO persistence"); !strings.Contains(got, "loading:1\r\n") {
 		t.Errorf("INFO persistence: %s", got)
 	}
 }

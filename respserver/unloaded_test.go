@@ -11,10 +11,10 @@ import (
 func TestReadsOfAnUnloadedStoreAnswerLoading(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	p := r.dial(t)
-	p.want("SET k v", "OK")
+	r.dial(t).want("SET k v", "OK")
 	r.node.store.Unload()
 	for _, line := range []string{"GET k", "KEYS *"} {
+		p := r.dial(t)
 		p.send(line)
 		if got := string(p.read().Bytes()); got != string(resp.ErrLoading) {
 			t.Errorf("%s: got %q", line, got)

@@ -313,10 +313,10 @@ func TestFailedLoginIsRetryableWhileLoading(t *testing.T) {
 		r := startInMemory(t, func(c *respserver.Config) { c.Users = users })
 		r.node.setRole(topology.Role{Loading: true})
 		c := r.dial(t)
-		c.want("AUTH new", "!"+string(resp.ErrLoginLoading))
-		c.want("PING", "!NOAUTH Authentication required.")
+		c.send("AUTH new", "PING")
+		c.wantAll("!"+string(resp.ErrLoginLoading), "!NOAUTH Authentication required.")
 		r.node.setRole(topology.Role{LinkUp: true})
-		c.want("AUTH new", wrongPass)
+		r.dial(t).want("AUTH new", wrongPass)
 	})
 }
 

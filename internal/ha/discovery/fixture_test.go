@@ -67,7 +67,7 @@ func newFixture(t *testing.T, masterNames ...string) *fixture {
 func (n *fixture) follow(v raftnode.View) {
 	n.state.View = v
 	n.state.State, _, _ = mastership.Next(n.state.State, mastership.Observed{
-		Now: n.clock.Boot(), Term: v.Term, Quorum: v.Quorum, Ready: v.Ready, Master: v.Leader,
+		Now: n.clock.Boot(), Term: v.Term, Quorum: v.Quorum, Master: v.Leader,
 	})
 }
 

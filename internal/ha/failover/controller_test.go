@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/ha/forward"
@@ -135,7 +134,7 @@ func TestParkedCommandsSurviveViewChanges(t *testing.T) {
 	happens(mastership.Done{}, forward.Parked)
 	happens(mastership.Done{}, forward.Parked)
 	happens(mastership.Done{}, forward.ToMaster)
-	happens(mastership.Done{}, forward.Here)
+	happens(mastership.Done{}, forward.Parked)
 }
 
 // A deposed master and unreachable nodes are recorded as down. A node is not marked up again until
@@ -186,8 +185,8 @@ func TestNoEstablishingEntryForEndedTerm(t *testing.T) {
 	}
 }
 
-// On step-down, clients are disconnected and the gate is closed before the new role is published.
-// Subscribers are notified last.
+// On step-down, the gate is closed before the new role is published, and clients are drained after
+// that. Subscribers are notified last.
 func TestStepDownOrder(t *testing.T) {
 	n := newFixture(t)
 	n.openTerm = 5
@@ -196,7 +195,7 @@ func TestStepDownOrder(t *testing.T) {
 	n.calls = nil
 	n.follow(viewWithMaster("n2", 6))
 	want := []string{
-		"close clients as master", "close gate as master", "route as replica", "close clients as replica",
+		"close gate as master", "route as replica", "close clients as replica", "drain as replica",
 		"subscriber as replica",
 	}
 	if !slices.Equal(n.calls, want) {

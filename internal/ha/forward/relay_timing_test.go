@@ -46,8 +46,8 @@ func TestCommandsAreRejectedWithoutMaster(t *testing.T) {
 		}
 		r.Submit(b)
 		r.want(b, command.Rejected, command.Rejected)
-		for i, want := range []resp.Error{resp.ErrReadOnly, resp.ErrNoMaster} {
-			if got := string(b.Requests[i].Reply.Bytes()); got != string(want) {
+		for i := range b.Requests {
+			if got := string(b.Requests[i].Reply.Bytes()); got != string(resp.ErrNoMaster) {
 				t.Errorf("request %d: %s", i, got)
 			}
 		}
@@ -128,8 +128,8 @@ func TestNewMasterExecutesPendingCommands(t *testing.T) {
 		b := r.submit("a")
 		r.follow("n1")
 		r.want(b, command.Replied)
-		if len(r.here) != 1 {
-			t.Errorf("executed %v locally", r.here)
+		if len(r.nodes["n1"].executed()) != 1 {
+			t.Errorf("executed %v locally", r.nodes["n1"].executed())
 		}
 	})
 }
