@@ -3,7 +3,6 @@ package verify
 import (
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"time"
 
@@ -78,11 +77,11 @@ func (c *Client) connect() (*testkit.Client, error) {
 	if c.env.Forwarding {
 		return c.env.Dial(node.Data)
 	}
-	reply, err := c.env.Query(node.Sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", c.env.MasterName)
-	if err != nil || len(reply.Elems) != 2 {
-		return nil, fmt.Errorf("%s knows no master: %v %w", node.ID, reply, err)
+	addr := c.env.askForMaster(node)
+	if addr == "" {
+		return nil, errors.New(node.ID + " knows no master")
 	}
-	return c.env.DialMaster(net.JoinHostPort(string(reply.Elems[0].Text), string(reply.Elems[1].Text)))
+	return c.env.DialMaster(addr)
 }
 
 // DialMaster is like Dial for a data port, but fails unless the node reports itself as the master.
@@ -91,8 +90,8 @@ func (t *Target) DialMaster(addr string) (*testkit.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The Sentinel protocol requires this check. A master that steps down later closes the
-	// connection.
+	// The Sentinel protocol requires this check. A master that steps down later forwards the
+	// connection's commands until it closes the connection.
 	if role, err := conn.Do("ROLE"); err != nil || string(role.Elems[0].Text) != "master" {
 		return nil, errors.Join(errors.New("the reported master has another role"), err, conn.Close())
 	}

@@ -49,6 +49,7 @@ type cluster struct {
 	excused func(status.Verdict) bool
 
 	elections      elections
+	rediscovery    verify.Rediscovery
 	stopMonitoring func()
 }
 

@@ -60,6 +60,7 @@ func (c *cluster) runDrills() {
 		c.Event("DRILL", d.name)
 		d.run(c, m)
 		c.await("P8", "a healthy cluster after the drill", healthLimit, c.healthy)
+		c.checkRediscovery()
 	}
 }
 
@@ -131,12 +132,8 @@ func quorumDrill(c *cluster, m *server) {
 		s.crash()
 	}
 	time.Sleep(c.plan.network * 2) // until their last acknowledgments have arrived
-	limit := time.Second
-	if c.target.Forwarding {
-		limit = 2 * time.Second // after stepping down, the node waits for a master to forward to
-	}
 	start := clock.Mono()
-	if _, err := m.query("SET", "probe", "1"); err == nil || clock.Mono()-start > limit+100*time.Millisecond {
+	if _, err := m.query("SET", "probe", "1"); err == nil || clock.Mono()-start > time.Second {
 		c.Violation("P8", fmt.Sprintf("without a majority, a write returned %v after %v", err, clock.Mono()-start))
 	}
 	time.Sleep(rand.N(3 * time.Second))

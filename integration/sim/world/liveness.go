@@ -3,6 +3,7 @@
 package world
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -50,9 +51,13 @@ func (c *cluster) write(limit time.Duration, servers []*server) (time.Duration, 
 	return limit, false
 }
 
-// startMonitoring starts periodic checks of the cluster time and the reported status.
+// startMonitoring starts periodic checks of the cluster time and the reported status, and the
+// clients that no fault may strand.
 func (c *cluster) startMonitoring() {
+	c.rediscovery.Writable = func() bool { return c.readOnly == 0 }
 	c.stopMonitoring = c.newClientHost().Start(func() {
+		go c.rediscovery.Run(context.Background(), verify.NewEnv("rediscovery", c.target, c, time.Second, rand.Uint64()))
+
 		for {
 			time.Sleep(rand.N(10 * time.Second))
 			c.checkTime()
@@ -132,6 +137,18 @@ func (c *cluster) checkRecovery() {
 		c.await("P8", "the cluster time", time.Minute, c.adoptClusterTime)
 	}
 	c.await("P8", "a healthy cluster after the faults ended", healthLimit, c.healthy)
+	c.checkRediscovery()
+}
+
+// checkRediscovery checks that a healthy cluster serves the clients that lived through its faults.
+func (c *cluster) checkRediscovery() {
+	if c.readOnly > 0 {
+		return
+	}
+
+	since := clock.Mono()
+	c.await("P8", "long-lived clients to be served", verify.StrandedAfter, func() error { return c.rediscovery.ServedSince(since) })
+	c.Count("check: long-lived clients were served again")
 }
 
 // adoptClusterTime sets the wall clocks to cluster time, which may have followed wrong clocks and
