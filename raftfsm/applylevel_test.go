@@ -1,5 +1,3 @@
-//go:build level2
-
 package raftfsm_test
 
 import (

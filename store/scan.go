@@ -109,8 +109,9 @@ const (
 
 // Random returns a live entry selected by rnd, or nil if there is none. The distribution is roughly
 // uniform, and every node selects the same entry for the same state and rnd. If nearly all keys
-// have expired but are awaiting removal, Random may give up and return nil: inside Update after
-// about a thousand keys, and inside View after half of the remaining work.
+// have expired but are awaiting removal, Random has to search for a live one. Inside View, it gives
+// up and returns nil after half of the remaining work. Inside Update, it continues until the request
+// exceeds its work limit, except that apply level 1 gives up after about a thousand keys.
 func (r *Reader) Random(rnd uint64) *Entry {
 	for range randomTries {
 		keys := r.keys()
@@ -122,6 +123,15 @@ func (r *Reader) Random(rnd uint64) *Entry {
 		}
 		rnd = mix(rnd)
 	}
+
+	if r.tx != nil && r.Level() >= 2 {
+		start := rnd >> (64 - cursorBits)
+		if e := r.firstLive(start, cursorEnd); e != nil {
+			return e
+		}
+		return r.firstLive(0, start)
+	}
+
 	var found *Entry
 	keep := func(e *Entry) { found = e }
 	r.Scan(rnd>>(64-cursorBits), randomScan, keep)
@@ -139,6 +149,33 @@ func (r *Reader) Random(rnd uint64) *Entry {
 		cursor = r.Scan(cursor, randomScan, keep)
 	}
 	return found
+}
+
+// firstLive returns the first live entry whose position is in [from, to), or nil if there is none
+// or the work runs out. Unlike Scan, it leaves expired keys in place, because removing millions of
+// them in one request would exceed its memory limit.
+func (r *Reader) firstLive(from, to uint64) *Entry {
+	var buf [16]entry
+	bucket := buf[:0]
+	for from < to && r.keys().len > 0 {
+		start := from
+		bucket, from = r.keys().bucketAt(bucket[:0], start)
+		bucket = slices.DeleteFunc(bucket, func(e entry) bool { return e.position() < start || e.position() >= to })
+
+		for _, e := range bucket {
+			r.SpendTime(scanWork)
+			if r.Left() < 0 {
+				return nil
+			}
+			if e.expired(r.now) && r.expired(e) {
+				continue
+			}
+			if found := r.live(e); found != nil { // nil if all fields of a hash have expired
+				return found
+			}
+		}
+	}
+	return nil
 }
 
 // random selects an entry. The keyspace must not be empty.

@@ -1,13 +1,11 @@
 package upgrade_test
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 	"github.com/holdfast/holdfast/internal/testkit/workload"
@@ -19,48 +17,28 @@ func level(t testing.TB, n *testkit.Node) string {
 	return testkit.ParseInfo(string(harness.MustQuery(t, n, "INFO", "raft").Text))["raft_apply_level"]
 }
 
-// checkLevelOneRules checks that an upgraded node still follows the rules of apply level 1. The
-// node must reject the new command, even in transactions and scripts, and accept all others.
+// searchBacklog is a script that exceeds the work limit at apply level 1, but not at level 2. If it
+// completes, it increments a counter, so a node that applies the wrong rules diverges.
+const searchBacklog = "for i = 1, 2000 do redis.call('lrem', 'backlog', 1, 'x') end return redis.call('incr', 'searches')"
+
+// checkLevelOneRules checks that an upgraded node still follows the rules of apply level 1.
 func checkLevelOneRules(t testing.TB, n *testkit.Node) {
 	t.Helper()
-	rejected := "-" + string(resp.ErrLevel)
-	steps := []struct{ command, reply string }{
-		{"SET rule a", "+OK"},
-		{"NEWAPPEND rule x", rejected},
-		{"APPEND rule b", ":2"},
-		{"MULTI", "+OK"},
-		{"NEWAPPEND rule x", rejected},
-		{"EXEC", "-EXECABORT"},
-		{"EVAL return(redis.pcall('newappend','rule','x')) 0", "-" + string(resp.ErrScriptUnknown)},
-		{"GET rule", `$"ab"`},
-	}
-	var pipeline [][]string
-	for _, s := range steps {
-		pipeline = append(pipeline, strings.Fields(s.command))
-	}
 	testkit.Eventually(t, harness.Timeout, "level 1 rules apply", func() error { // the master may change
-		c, err := testkit.Dial(n.Addr(), harness.Timeout)
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		replies, err := c.Pipeline(pipeline...)
-		for i, r := range replies {
-			ok := strings.HasPrefix(r.String(), steps[i].reply)
-			err = errors.Join(err, testkit.Check(ok, "%s = %s", steps[i].command, r))
-		}
-		return err
+		reply, err := harness.Query(n, "EVAL", searchBacklog, "0")
+		return testkit.Check(strings.Contains(fmt.Sprint(err), "work-limit"), "got %v (%v)", reply, err)
 	})
 }
 
 // P1, P6: a rolling upgrade under load loses no acknowledged write. The apply level is raised only
 // after the last node is upgraded, so old nodes can read every entry until then. A node that is
-// downgraded later exits before applying an entry, and the others keep serving. The level2 build
-// tag simulates the newer release.
+// downgraded later exits before applying an entry, and the others keep serving.
 func TestRollingUpgrade(t *testing.T) {
+	testkit.SkipIfShort(t)
 	t.Parallel()
-	earlier, now := testkit.Binary(t), testkit.Binary(t, "level2")
+	earlier, now := buildPrevious(t), testkit.Binary(t)
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{Path: earlier, Args: []string{"--replica-mode", "forward"}})
+	harness.NewRetryClient(t, c).MustDo(t, "RPUSH", "backlog", strings.Repeat("j", 1<<20), "last")
 	ws := workload.StartPacedWriters(t, c, 4, "upgrade")
 	lead := c.WaitHealthy(harness.Timeout)
 	order := []int{(lead + 1) % 3, (lead + 2) % 3, lead}
@@ -91,11 +69,8 @@ func TestRollingUpgrade(t *testing.T) {
 	})
 	ws.Stop()
 	ws.Verify(t, harness.NewRetryClient(t, c))
-	client := harness.NewRetryClient(t, c)
-	client.MustDo(t, "APPEND", "rule", "c")
-	client.MustDo(t, "NEWAPPEND", "rule", "d")
-	if got := string(client.MustDo(t, "GET", "rule").Text); got != "abCd" {
-		t.Errorf("at level 2 the value is %q, want abCd", got)
+	if got := harness.NewRetryClient(t, c).MustDo(t, "EVAL", searchBacklog, "0").Int(); got != 1 {
+		t.Errorf("the script has completed %d times, want 1", got)
 	}
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 

@@ -25,14 +25,14 @@ during a rolling upgrade and backups restore the wrong data. Do not record a rel
 Either undo the change, or introduce it at a new apply level:
 
  1. Increase Level in internal/command/level.go, unless it is already higher than in the last
-    release. The build tag level2 simulates the level after it.
+    release.
  2. For a new command, set Spec.Level to the new level.
  3. For a different reply, effect or cost, test tx.Level(), and keep the old code for lower levels.
     The same applies to new kinds of unit, and to new state, which must not affect the digest or
     the snapshots before the level is raised.
  4. Mention the new level in CHANGELOG.md.
 
-internal/command/level2.go has examples of steps 2 and 3.`
+lrem in internal/command/lists.go is an example of step 3.`
 
 // A recording is a directory with the files of one single-node cluster:
 //

@@ -9,10 +9,10 @@ import (
 
 // DataSpecs returns all commands that read or modify keys. memorySubs are extra MEMORY subcommands.
 func DataSpecs(memorySubs ...*Spec) []*Spec {
-	return withTestLevel(slices.Concat(
+	return slices.Concat(
 		StringSpecs(), KeySpecs(memorySubs...), HashSpecs(), ListSpecs(), SetSpecs(), SortedSetSpecs(), StreamSpecs(), GeoSpecs(),
 		BitmapSpecs(), HyperLogLogSpecs(), SortSpecs(), ScriptSpecs(),
-	))
+	)
 }
 
 // KeySpecs returns the generic commands, as well as the server commands that operate on databases

@@ -192,16 +192,38 @@ func lrem(tx *store.Tx, e *store.Entry, op indexOp) resp.Value {
 			}
 		}
 	}
-	removed := l.Remove(op.item, from, func(item []byte, removed int) bool {
-		// Charge for the bytes too, because retained items may be copied.
-		tx.SpendTime(compareWork)
-		tx.Spend(int64(len(item)))
-		return int64(removed) < limit && tx.Left() >= 0
+
+	passed := 0 // bytes examined since the last removal
+	removed := l.Remove(op.item, from, func(item []byte) (equal, more bool) {
+		if tx.Level() >= 2 {
+			equal = compareItem(&tx.Reader, item, op.item)
+		} else {
+			equal = bytes.Equal(item, op.item)
+			tx.SpendTime(compareWork)
+			tx.Spend(int64(len(item)))
+		}
+
+		passed += len(item)
+		if equal {
+			spendOnRemoval(tx, passed)
+			passed = 0
+			limit--
+		}
+		return equal, limit > 0 && tx.Left() >= 0
 	})
 	if removed > 0 {
 		storeCollection(tx, e, op.key, store.TypeList, l.Body(), "lrem")
 	}
 	return resp.Int(int64(removed))
+}
+
+// spendOnRemoval charges for removing a list item, given the bytes since the previous removal. Only
+// the blocks that lose an item are copied. Their boundaries differ between nodes, but at most two
+// of them overlap those bytes. Level 1 has already charged for every byte.
+func spendOnRemoval(tx *store.Tx, passed int) {
+	if tx.Level() >= 2 {
+		tx.Spend(int64(min(passed, 2*blockBytes)))
+	}
 }
 
 func ltrim(tx *store.Tx, e *store.Entry, op rangeOp) resp.Value {
@@ -220,6 +242,40 @@ func ltrim(tx *store.Tx, e *store.Entry, op rangeOp) resp.Value {
 // compareWork is the cost of comparing the next item of a list with a value, excluding its bytes.
 const compareWork = 15
 
+const (
+	// skippedPerWork is the number of bytes that a search can step over for one unit of work.
+	skippedPerWork = 32
+	// compareChunk is the number of bytes that are compared at a time. The cost of stepping over an
+	// item includes its first chunk.
+	compareChunk = 256
+)
+
+// compareItem reports whether the next item of a list equals want, and charges for the comparison.
+// Most items differ in their length or their first bytes, so the rest is never compared.
+func compareItem(r *store.Reader, item, want []byte) bool {
+	if r.Level() < 2 {
+		r.SpendTime(compareWork)
+		if len(item) == len(want) {
+			r.SpendTime(copyWork(len(item)))
+		}
+		return bytes.Equal(item, want)
+	}
+
+	r.SpendTime(compareWork + int64(min(len(item), blockBytes)/skippedPerWork))
+	if len(item) != len(want) {
+		return false
+	}
+
+	for len(item) > compareChunk {
+		if !bytes.Equal(item[:compareChunk], want[:compareChunk]) {
+			return false
+		}
+		item, want = item[compareChunk:], want[compareChunk:]
+		r.SpendTime(compareChunk / store.HashedPerWork)
+	}
+	return bytes.Equal(item, want)
+}
+
 // occurrences iterates over the indexes at which want occurs in l. It starts at the given end of
 // the list and examines at most limit items.
 func occurrences(r *store.Reader, l *collection.List, want []byte, from end, limit int) iter.Seq[int] {
@@ -229,15 +285,11 @@ func occurrences(r *store.Reader, l *collection.List, want []byte, from end, lim
 			if examined == limit || r.Left() < 0 {
 				return
 			}
-			r.SpendTime(compareWork)
-			if len(item) == len(want) {
-				r.SpendTime(copyWork(len(item)))
-			}
 			at := examined
 			if from == lastEnd {
 				at = l.Len() - 1 - examined
 			}
-			if bytes.Equal(item, want) && !yield(at) {
+			if compareItem(r, item, want) && !yield(at) {
 				return
 			}
 			examined++

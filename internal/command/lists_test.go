@@ -36,8 +36,8 @@ func TestSearchesAreCharged(t *testing.T) {
 		"LCS none b LEN":             size,
 		"SORT l BY none GET none":    items * 100,
 		"SORT l BY none GET #":       items * 100,
-		"SINTER one same same same":  4 * size, // equal names are compared in full
-		"SDIFF one same same same":   4 * size,
+		"SINTER one same same same":  3 * size, // equal names are compared in full
+		"SDIFF one same same same":   2 * size,
 		"ZUNION 3 one same scored":   3 * size,
 		"ZINTER 3 one same scored":   3 * size,
 		"PFMERGE other sketch":       200_000,

@@ -138,12 +138,12 @@ func byteArgs(args []string) [][]byte {
 // limits has a tenth of the default work limit, so that tests reach it quickly.
 var limits = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20, WorkLimitMilli: 105}
 
-// newStore returns a store that uses the test limits.
+// newStore returns a store that uses the test limits and the newest apply level.
 func newStore() *store.Store {
 	s := store.New(limits.Databases)
 	s.Update(1, 1, func(tx *store.Tx) {
 		tx.Begin(0)
-		tx.ChangeSystem(func(sys *store.System) { sys.Settings = limits })
+		tx.ChangeSystem(func(sys *store.System) { sys.Settings, sys.Level = limits, command.Level })
 	})
 	return s
 }

@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"iter"
+	"math/bits"
 	"slices"
 
 	"github.com/holdfast/holdfast/internal/redis/collection"
@@ -56,7 +57,10 @@ var (
 	difference = setMerge{collection.Difference, func(sets []collection.Set) []collection.Set { return sets[:1] }}
 )
 
-const mergeWork = 100
+const (
+	mergeWork     = 100 // per member
+	mergedPerWork = 4   // bytes that can be hashed and compared for one unit of work
+)
 
 func setsAt(r *store.Reader, keys [][]byte) ([]collection.Set, error) {
 	sets := make([]collection.Set, len(keys))
@@ -70,8 +74,8 @@ func setsAt(r *store.Reader, keys [][]byte) ([]collection.Set, error) {
 	return sets, nil
 }
 
-// members iterates over the result of merging the sets at the given keys. The work is charged up
-// front.
+// members iterates over the result of merging the sets at the given keys. The work of reading the
+// sets is charged up front.
 func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], error) {
 	sets, err := setsAt(r, keys)
 	if err != nil {
@@ -83,10 +87,26 @@ func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], err
 		limit += int64(b.Len)
 		size += b.Size()
 	}
-	r.Spend(size)
+
 	for i := range sets {
+		// A set is either read in full or searched for each possible member, whichever is cheaper.
 		b := sets[i].Body()
-		r.Spend(min(mergeWork*int64(b.Len)+b.Size(), searchWork*limit+size))
+		work, bytes := mergeWork*int64(b.Len), b.Size()
+		if searchWork*limit+size < work+bytes {
+			work, bytes = searchWork*limit, size
+		}
+
+		if r.Level() >= 2 { // a merge of n sets compares each member about log n times
+			passes := int64(max(bits.Len(uint(len(sets)-1)), 1))
+			bytes = min(bytes, bytes*passes/mergedPerWork)
+		}
+		r.Spend(work + bytes)
+	}
+
+	if r.Level() >= 2 {
+		r.Spend(valueWork) // for the iterators
+	} else {
+		r.Spend(size) // for the largest possible result
 	}
 	if r.Left() < 0 {
 		return nil, resp.ErrWork
@@ -94,24 +114,44 @@ func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], err
 	return m.merge(sets), nil
 }
 
-func (m setMerge) read(r *store.Reader, keys [][]byte) resp.Value {
+// result merges the sets at the given keys into a new set, and charges for the members it copies.
+func (m setMerge) result(r *store.Reader, keys [][]byte) (collection.Set, error) {
 	members, err := m.members(r, keys)
+	if err != nil {
+		return collection.Set{}, err
+	}
+
+	s := r.Set(nil)
+	s.Fill(func(yield func([]byte) bool) {
+		for member := range members {
+			if r.Level() >= 2 {
+				r.Spend(int64(len(member)))
+			}
+			if r.Left() < 0 || !yield(member) {
+				return
+			}
+		}
+	})
+	if r.Left() < 0 {
+		return collection.Set{}, resp.ErrWork
+	}
+	return s, nil
+}
+
+func (m setMerge) read(r *store.Reader, keys [][]byte) resp.Value {
+	s, err := m.result(r, keys)
 	if err != nil {
 		return resp.Err(err)
 	}
-	s := r.Set(nil)
-	s.Fill(members)
 	return wholeSet(s)
 }
 
 func (m setMerge) write(event string) func(tx *store.Tx, keys [][]byte) resp.Value {
 	return func(tx *store.Tx, keys [][]byte) resp.Value {
-		members, err := m.members(&tx.Reader, keys[1:])
+		s, err := m.result(&tx.Reader, keys[1:])
 		if err != nil {
 			return resp.Err(err)
 		}
-		s := tx.Reader.Set(nil)
-		s.Fill(members)
 		return storeResult(tx, keys[0], store.TypeSet, s.Body(), event)
 	}
 }

@@ -81,6 +81,25 @@ func BenchmarkWork(b *testing.B) {
 	do("RPUSH", "lhuge", huge, huge)
 	digits := "9007199254740993." + strings.Repeat("0", 780) + "1"
 	do(with(0, many/10, func(i int) []string { return []string{digits + strconv.Itoa(i)} }, "RPUSH", "digits")...)
+	// Long elements show whether a command is charged for bytes that it never reads.
+	const wideCount = 10_000
+	padding := strings.Repeat("p", 1000)
+	wide := func(i int) []string { return []string{name(i) + padding} }
+	widePair := func(i int) []string { return []string{strconv.Itoa(i), name(i) + padding} }
+	job := func(i int) []string { return []string{name(i) + padding[:184]} }
+	for from := 0; from < large; from += many {
+		do(with(from, many, job, "RPUSH", "wide-jobs")...)
+	}
+	do(with(0, wideCount, wide, "RPUSH", "wide-list")...)
+	do(with(0, wideCount, func(i int) []string { return []string{padding + name(i)} }, "RPUSH", "wide-alike")...)
+	do(with(0, wideCount, func(i int) []string { return wide(i % 10) }, "RPUSH", "wide-repeats")...)
+	do(with(0, wideCount, wide, "SADD", "wide-set")...)
+	do(with(wideCount-10, wideCount, wide, "SADD", "wide-set2")...)
+	do(with(0, wideCount, widePair, "HSET", "wide-hash")...)
+	do(with(0, wideCount, widePair, "ZADD", "wide-zset")...)
+	for i := range wideCount {
+		do("XADD", "wide-stream", strconv.Itoa(i+1), "f", padding)
+	}
 	dumped := func(key string) string { return string(m.run("c", byteArgs([]string{"DUMP", key})).Bytes()) }
 	for _, args := range [][]string{
 		with(large*4, many, one, "SADD", "new"),
@@ -130,6 +149,33 @@ func BenchmarkWork(b *testing.B) {
 		{"LPOS", "list", "none"},
 		{"LPOS", "list", "none", "RANK", "-1"},
 		{"LREM", "list", "0", "none"},
+		{"LREM", "wide-jobs", "1", job(large - 1)[0]},
+		{"LREM", "wide-list", "0", wide(0)[0]},
+		{"LREM", "wide-alike", "0", padding + name(0)},
+		{"LREM", "wide-repeats", "0", wide(0)[0]},
+		{"LPOS", "wide-jobs", job(large)[0]},
+		{"LPOS", "wide-jobs", job(large)[0], "RANK", "-1"},
+		{"LPOS", "wide-list", "none"},
+		{"LTRIM", "wide-list", "5000", "5001"},
+		{"LPOP", "wide-list", "5000"},
+		{"SORT", "wide-list", "ALPHA", "LIMIT", "0", "1"},
+		{"SORT", "wide-list", "BY", "w_*", "LIMIT", "0", "1"},
+		{"SINTER", "wide-set", "wide-set2"},
+		{"SINTERCARD", "2", "wide-set", "wide-set"},
+		{"SINTERCARD", "2", "wide-set", "wide-set2", "LIMIT", "100"},
+		{"SDIFF", "wide-set", "wide-set"},
+		{"SUNIONSTORE", "new", "wide-set", "wide-set2"},
+		{"SSCAN", "wide-set", "0", "MATCH", "none*", "COUNT", "10000"},
+		{"SPOP", "wide-set", "5000"},
+		{"HSCAN", "wide-hash", "0", "MATCH", "none*", "COUNT", "10000"},
+		{"ZINTERCARD", "2", "wide-zset", "wide-set2"},
+		{"ZDIFF", "2", "wide-zset", "wide-set"},
+		{"ZUNION", "2", "wide-zset", "wide-set"},
+		{"ZRANGESTORE", "new", "wide-zset", "0", "-1"},
+		{"ZREMRANGEBYRANK", "wide-zset", "0", "3999"},
+		{"XRANGE", "wide-stream", "-", "+"},
+		{"XTRIM", "wide-stream", "MAXLEN", "1"},
+		{"DUMP", "wide-hash"},
 		{"LCS", "a", "b"},
 		{"LCS", "a", "b", "LEN"},
 		{"LCS", "string", "thin"},

@@ -70,7 +70,7 @@ func Build(ctx context.Context, pkg, patch, out string) error {
 	// Stack traces need no debug information, which would make each mutant slower to build.
 	_, err = run(ctx, module, "env", "GOROOT="+goroot, "GOTOOLCHAIN=local", "CGO_ENABLED=0", filepath.Join(goroot, "bin/go"),
 		"build", "-trimpath", "-pgo=off", "-buildvcs=false", "-gcflags=all=-dwarf=false", "-ldflags=-s -w",
-		"-tags", "simulation,level2,poison", "-overlay", index, "-o", out, pkg)
+		"-tags", "simulation,poison", "-overlay", index, "-o", out, pkg)
 	return err
 }
 

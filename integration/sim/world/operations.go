@@ -148,8 +148,8 @@ func (c *cluster) remove(s *server) {
 	s.crash()
 }
 
-// upgrade installs the new release on one node after another. APPEND behaves differently at the new
-// apply level, so the digests differ unless all nodes switch at the same log index.
+// upgrade installs the new release on one node after another. A node of the old release stops if it
+// receives an entry of the new apply level.
 func upgrade(f *injection) {
 	old := slices.DeleteFunc(slices.Clone(f.servers), func(s *server) bool { return !s.oldRelease })
 	if len(old) == 0 {

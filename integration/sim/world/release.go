@@ -1,4 +1,4 @@
-//go:build linux && level2
+//go:build linux
 
 package world
 

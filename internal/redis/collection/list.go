@@ -84,17 +84,13 @@ func (l *List) Delete(from, to int) {
 func (l *List) Fill(items iter.Seq[[]byte]) { l.t.fill(items) }
 
 // Remove removes the occurrences of item from the given index on, and returns their number. It
-// calls visit with each item that it has compared and the number removed so far, and stops if visit
-// returns false. item must not alias the list.
-func (l *List) Remove(item []byte, from int, visit func(compared []byte, removed int) bool) (removed int) {
-	complete := true
-	l.deleteFunc(from, func(compared []byte) (remove, more bool) {
-		if remove = string(compared) == string(item); remove {
-			removed++
-		}
-		complete = visit(compared, removed)
-		return remove, complete
-	})
+// leaves the comparisons to the caller, who accounts for their cost: compare must report whether a
+// candidate equals item, and whether to continue. item must not alias the list.
+func (l *List) Remove(item []byte, from int, compare func(candidate []byte) (equal, more bool)) (removed int) {
+	before := l.Len()
+	complete := l.deleteFunc(from, compare)
+	removed = before - l.Len()
+
 	switch {
 	case removed == 0:
 	case from == 0:
@@ -108,10 +104,11 @@ func (l *List) Remove(item []byte, from int, visit func(compared []byte, removed
 }
 
 // deleteFunc calls fn for each item, starting at the given index. It deletes the item if fn returns
-// remove == true, and stops once fn returns more == false. fn must not retain the item.
-func (l *List) deleteFunc(from int, fn func(item []byte) (remove, more bool)) {
+// remove == true, and stops once fn returns more == false. fn must not retain the item. The result
+// is false if fn has asked to stop.
+func (l *List) deleteFunc(from int, fn func(item []byte) (remove, more bool)) (complete bool) {
 	at, more := 0, true
-	l.t.prune(func(s *summary) bool {
+	l.t.prune(func(s summary) bool {
 		if at+s.n <= from {
 			at += s.n
 			return false
@@ -124,4 +121,5 @@ func (l *List) deleteFunc(from int, fn func(item []byte) (remove, more bool)) {
 		}
 		return remove
 	})
+	return more
 }

@@ -252,7 +252,7 @@ func (z *SortedSet) DeleteRange(from, to int) {
 func (z *SortedSet) pruneNames(from, to int) {
 	low, high := z.t.at(from), z.t.at(to-1)
 	lowest, highest := binary.BigEndian.Uint64(low), binary.BigEndian.Uint64(high)
-	z.names.prune(func(*summary) bool { return true }, func(elem []byte) bool {
+	z.names.prune(func(summary) bool { return true }, func(elem []byte) bool {
 		key := binary.BigEndian.Uint64(elem)
 		return key >= lowest && key <= highest &&
 			(key > lowest || bytes.Compare(elem[scoreSize:], low[scoreSize:]) >= 0) &&

@@ -436,7 +436,7 @@ func (t *tree) expire(now int64) {
 	if t.finish(); !t.root.hasExpired(now) {
 		return
 	}
-	t.prune(func(s *summary) bool { return s.hasExpired(now) }, func(elem []byte) bool {
+	t.prune(func(s summary) bool { return s.hasExpired(now) }, func(elem []byte) bool {
 		expireTime := t.kind.expireTime(elem)
 		expired := expireTime != 0 && expireTime <= now
 		if expired {
@@ -448,30 +448,45 @@ func (t *tree) expire(now int64) {
 
 // prune removes the elements for which the remove callback returns true. It visits elements in
 // order and skips any subtree for which descend returns false.
-func (t *tree) prune(descend func(s *summary) bool, remove func(elem []byte) bool) {
+func (t *tree) prune(descend func(s summary) bool, remove func(elem []byte) bool) {
 	t.pruneIn(&t.root, descend, remove)
 	t.rebalanceRoot()
 }
 
 // pruneIn prunes a subtree. The result may be empty or underfull.
-func (t *tree) pruneIn(s *subtree, descend func(s *summary) bool, remove func(elem []byte) bool) {
-	if !descend(&s.summary) {
+func (t *tree) pruneIn(s *subtree, descend func(s summary) bool, remove func(elem []byte) bool) {
+	if !descend(s.summary) {
 		return
 	}
 	if s.node == nil {
 		t.pruneBlock(s, remove)
 		return
 	}
-	n := t.writable(s)
-	for i := range n.children {
-		t.pruneIn(&n.children[i], descend, remove)
+
+	// The node is copied only if a child changes, so that a long search allocates nothing.
+	var n *node
+	for i, child := range s.node.children {
+		before := child.n
+		t.pruneIn(&child, descend, remove)
+		if child.n < before {
+			n = t.writable(s)
+			n.children[i] = child
+		}
 	}
+	if n == nil {
+		return
+	}
+
 	n.children = slices.DeleteFunc(n.children, func(child subtree) bool { return child.n == 0 })
 	t.rebalance(n, 0, len(n.children))
 	s.recount()
 }
 
 func (t *tree) pruneBlock(s *subtree, remove func(elem []byte) bool) {
+	if s.n > 1 {
+		prefetch(s.block)
+	}
+
 	var kept []byte
 	n, from := s.n, 0 // from is the offset of the first element not yet copied to the new block
 	for rest := s.block; len(rest) > 0; {
