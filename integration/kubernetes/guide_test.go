@@ -24,11 +24,25 @@ func TestGuide(t *testing.T) {
 	}
 	for name, scenario := range map[string]func(*release){
 		"scaling": testScaling, "passwords": testPasswords, "disasters": testDisasters, "shards": testShards,
+		"service": testPlainClient,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			scenario(newRelease(t, cluster))
 		})
+	}
+}
+
+// A client without Sentinel support writes through the Service, whichever pod it reaches.
+func testPlainClient(r *release) {
+	r.install()
+	app := r.startApplication("sessions-holdfast:6379", "password", `{name: PLAIN, value: "1"}`)
+	app.awaitWrites()
+
+	for _, failure := range app.verify().Errors {
+		if strings.Contains(failure, "READONLY") { // an election on a busy machine may cause others
+			r.t.Fatalf("a pod rejected a write: %s", failure)
+		}
 	}
 }
 

@@ -52,13 +52,21 @@ func startApplication() http.Handler {
 	return mux
 }
 
-// newClient connects as the environment specifies. SSL_CERT_FILE enables TLS.
+// newClient connects as the environment specifies. SSL_CERT_FILE enables TLS, and PLAIN selects a
+// client that supports neither Sentinel nor Redis Cluster.
 func newClient() redis.UniversalClient {
 	var secure *tls.Config
 	if os.Getenv("SSL_CERT_FILE") != "" {
 		secure = &tls.Config{MinVersion: tls.VersionTLS12}
 	}
 	addrs, password := []string{os.Getenv("ADDRESS")}, os.Getenv("PASSWORD")
+	if os.Getenv("PLAIN") != "" {
+		// Each command opens a connection and is not retried, so every pod must be able to serve it.
+		return redis.NewClient(&redis.Options{
+			Addr: addrs[0], Username: "app", Password: password, TLSConfig: secure,
+			MaxRetries: -1, ConnMaxLifetime: time.Millisecond,
+		})
+	}
 	if strings.HasSuffix(addrs[0], ":6379") {
 		return redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, Username: "app", Password: password, TLSConfig: secure})
 	}

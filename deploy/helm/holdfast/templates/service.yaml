@@ -16,6 +16,7 @@ spec:
   selector:
     {{- include "holdfast.selectorLabels" . | nindent 4 }}
   ports:
-    - {name: redis, port: 6379, targetPort: redis} # any ready node, not only the master
+    # For clients without Sentinel support: any ready node forwards commands to the master.
+    - {name: redis, port: 6379, targetPort: redis}
     - {name: sentinel, port: 26379, targetPort: sentinel}
 {{- end }}
