@@ -101,6 +101,7 @@ $(addprefix full-,$(AREAS)): full-%: install-base
 
 full-clients full-deploy full-migration full-sessions full-sharding full-standby: install-libraries
 full-compat full-migration full-scale: install-oracles
+full-clients: install-glide
 full-deploy: install-deploy
 full-kubernetes: install-kubernetes
 full-sessions: install-applications

@@ -23,6 +23,16 @@ group_base() {
 	[[ $version == *" v=7.0."* ]] || echo "The tests expect Redis 7.0. Some replies will differ with: $version" >&2
 }
 
+group_glide() {
+	local dir=integration/clients/glide
+	[ "$dir/target" -nt "$dir/requirements.txt" ] && return
+
+	install_system $(missing python3-pip)
+	rm -rf "$dir/target"
+	retry /usr/bin/python3 -m pip install --quiet --root-user-action ignore --no-deps --no-compile \
+		--target "$dir/target" --requirement "$dir/requirements.txt"
+}
+
 group_libraries() {
 	install_system $(missing nodejs:node npm:npm libredis-perl \
 		python3-{redis,django-redis,flask-session,flask-login,cachelib,beaker,dogpile.cache,msgpack} \
