@@ -134,3 +134,20 @@ func TestReplacedMasterDiscardsPausedWrites(t *testing.T) {
 	redis.awaitMinReplicas("0")
 	waitWritable(t, next)
 }
+
+// If the cluster dies during a cutover, the guide's commands end the pause. When the cluster
+// returns, it restores the remaining setting.
+func TestOperatorResumesPausedRedis(t *testing.T) {
+	testkit.SkipIfShort(t)
+	t.Parallel()
+	gate := &commandGate{t: t}
+	redis, h := startRedisSource(t, 1, gate), startImportTarget(t, 1)
+	h.follow(redis.flags()...)
+	h.interruptCutover(gate, whileDraining)
+
+	runGuideStep(t, "**Lift the fence", redis.addr())
+	waitWritable(t, redis.addr())
+
+	h.startNodes()
+	redis.awaitMinReplicas("0")
+}

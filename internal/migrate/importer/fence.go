@@ -219,7 +219,8 @@ func (r *redisContact) unfence(ctx context.Context, s *primacy.State) error {
 		// An interrupted attempt may have lifted the fence without saving the change. Such a server
 		// is not unpaused, because another cluster may have fenced it since the check above.
 		commands := [][]string{configRewrite}
-		if current[i].replicas == fenceReplicas || current[i].lag == r.m.fenceLag() { // possibly half set
+		halfLifted := current[i].lag == r.m.fenceLag() || current[i].lag == pausedLag && h.lag != pausedLag
+		if current[i].replicas == fenceReplicas || halfLifted {
 			commands = append(configure(h.replicas, h.lag), clientUnpause)
 		}
 		if err := r.send(ctx, h, h.replicas, commands); err != nil {
