@@ -37,6 +37,7 @@ type heldMemory struct {
 	changes  int64
 	credited int64 // memory of the values that the nested command has replaced
 	started  int64 // the request's work when the nested command began
+	exempt   int64 // the part of started that was charged by SpendTime
 }
 
 // heldValue divides the size of an entry's current value into an owned and a shared part.
@@ -91,6 +92,9 @@ func (tx *Tx) holdChanged(e entry, v Value) {
 		if v.typ == TypeList && v.elements != old.elements && copied < listEndWork {
 			copied = 0 // pushes and pops keep rewriting the same blocks
 		} else {
+			if v.typ == TypeList && tx.Level() >= 2 { // searching a list copies nothing
+				copied -= tx.alloc.exempt - tx.held.exempt
+			}
 			copied += max(tx.held.changes, 1) * max(old.typicalBlock()-ChangeWork, 0)
 		}
 		shared = max(shared-max(before-v.memory(), 0)-copied, 0)

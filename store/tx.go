@@ -71,6 +71,7 @@ func (tx *Tx) BeginNested(db int) {
 	tx.sessions.settle()
 	tx.op, tx.db = 0, db
 	tx.held.active, tx.held.changes, tx.held.credited, tx.held.started = true, 0, 0, tx.work
+	tx.held.exempt = tx.alloc.exempt
 	tx.version()
 }
 

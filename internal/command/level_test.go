@@ -76,12 +76,16 @@ func TestCostsByLevel(t *testing.T) {
 }
 
 // Redisson's delayed queue moves 100 due jobs in one script, each with an LREM that passes all
-// later jobs. Both the backlog and the work limit are a tenth of those in production.
+// later jobs. The backlog and the limits on work and memory are a tenth of those in production.
 func TestDelayedQueueMovesJobsBehindBacklog(t *testing.T) {
 	const backlog, due = 40_000, 100
 	const move = "for _, job in ipairs(redis.call('lrange', 'all', -100, -1)) do redis.call('lrem', 'all', 1, job) end " +
 		"return redis.call('llen', 'all')"
 	m := newMemory(t, 2)
+	m.update(func(tx *store.Tx) {
+		tx.Begin(0)
+		tx.ChangeSystem(func(s *store.System) { s.Settings.ScriptMemoryBytes = 6 << 20 })
+	})
 	addJobs(t, m, "RPUSH all", 0, backlog+due, 200)
 
 	if got := ask(t, m, "EVAL", move, "0"); got.Int() != backlog {
