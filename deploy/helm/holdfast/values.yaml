@@ -35,7 +35,7 @@ users:
     existingSecret: ""
     # Secret keys with the accepted passwords. List two while changing the password.
     passwordKeys: [password]
-    rules: ~* &* +@all -@admin -@dangerous +info +role
+    rules: ~* &* +@all -@admin -@dangerous +info +role +keys +restore
 
 # Session policies by name; see docs/guides/session-policies.md.
 sessionPolicies: {}
