@@ -69,11 +69,11 @@ CONCURRENT := . ./cmd/... ./holdfasttest ./raftfsm ./respserver ./sentinelapi ./
 race: install-base ## run the tests of concurrent packages with the race detector
 	CGO_ENABLED=1 $(TEST) -short -race $(CONCURRENT)
 
-libraries: install-base install-libraries ## test the popular client and session libraries
-	$(TEST) ./integration/clients ./integration/sessions ./store/ownerpath
+libraries: install-base install-libraries install-frameworks ## test the popular client and session libraries
+	$(TEST) ./integration/clients ./integration/sessions ./integration/stacks ./store/ownerpath
 
 # Each area is a package in integration/.
-AREAS := chaos clients compat deploy durability failover kubernetes membership migration operations scale security sessions sharding sim standby upgrade
+AREAS := chaos clients compat deploy durability failover kubernetes membership migration operations scale security sessions sharding sim stacks standby upgrade
 PART ?= unit builds fuzz mutants $(AREAS)
 
 test-full: $(addprefix full-,$(PART)) ## run the long tests; PART= selects some (up to 20 minutes each)
@@ -104,7 +104,8 @@ full-compat full-migration full-scale: install-oracles
 full-clients: install-glide
 full-deploy: install-deploy
 full-kubernetes: install-kubernetes
-full-sessions: install-applications
+full-sessions: install-applications install-frameworks
+full-stacks: install-frameworks install-stacks
 
 install-%:
 	@tools/install.sh $*

@@ -47,6 +47,22 @@ group_libraries() {
 	GOWORK=off retry go -C integration/sessions/go mod download
 }
 
+# The Spring Boot 4 and Python applications in integration/stacks.
+group_frameworks() {
+	install_system $(missing default-jdk-headless:javac maven:mvn python3-pip)
+	build_stack spring target/boot4 maven --activate-profiles boot4
+	build_stack python target /usr/bin/python3 -m pip install --quiet --root-user-action ignore \
+		--no-deps --no-compile --target target --requirement requirements.txt
+}
+
+# The other programs in integration/stacks.
+group_stacks() {
+	install_system $(missing cargo-web:cargo) # Debian's "cargo" package is too old
+	build_stack spring target/boot3 maven --activate-profiles boot3
+	build_stack java target maven
+	build_stack rust target cargo build --quiet --locked
+}
+
 group_deploy() {
 	unpack $(missing haproxy:haproxy prometheus:promtool docker-registry:docker-registry)
 	install_system $(missing buildah:buildah curl:curl openssl:openssl)
@@ -71,7 +87,7 @@ group_oracles() {
 
 # The large applications and runtimes that session policies are tested with.
 group_applications() {
-	install_system $(missing default-jdk-headless:javac sqlite3:sqlite3 puma ruby-{railties,activerecord,devise,sqlite3})
+	install_system $(missing sqlite3:sqlite3 puma ruby-{railties,activerecord,devise,sqlite3})
 	install_conda applications gitea=1.25
 	install_conda applications oauth2-proxy=7.15
 }
@@ -146,6 +162,25 @@ install_conda() {
 	fi
 	echo "installing $package from conda-forge into $dir"
 	retry micromamba create --yes --quiet --prefix "$dir" --channel conda-forge "$package"
+}
+
+# build_stack PROJECT OUTPUT COMMAND... runs a build in a directory of integration/stacks, unless the
+# output directory is newer than the sources. It starts afresh, so that no old library remains.
+build_stack() (
+	cd "integration/stacks/$1"
+	local stamp=$2/.built
+	if [ -e "$stamp" ] && [ -z "$(find . ../pom.xml -name target -prune -o -type f -newer "$stamp" ! -name '*.py*' -print)" ]; then
+		return
+	fi
+
+	echo "building integration/stacks/$1/$2"
+	rm -rf "$2"
+	retry "${@:3}"
+	touch "$stamp"
+)
+
+maven() {
+	MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC ${MAVEN_OPTS:-}" mvn --batch-mode --quiet "$@"
 }
 
 need_apt() {

@@ -20,7 +20,7 @@ func TestNothingPointsAtUnpublishedLocations(t *testing.T) {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && slices.Contains([]string{".git", "bin", "data", "dist", "node_modules", "testdata"}, entry.Name()):
+		case entry.IsDir() && slices.Contains([]string{".git", "bin", "data", "dist", "node_modules", "target", "testdata"}, entry.Name()):
 			return fs.SkipDir
 		case !entry.Type().IsRegular(), name == "internal/archtest/locations_test.go":
 			return nil

@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,35 +19,19 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
 )
 
-// Client is a running program from integration/clients that follows the protocol described in
-// package integration/clients/go/driver. It is not safe for concurrent use.
+// Client is a running program that follows the protocol described in package
+// integration/clients/go/driver. It is not safe for concurrent use.
 type Client struct {
 	Library
+	*History
 
 	command    *exec.Cmd
 	stdin      io.WriteCloser
 	kill       func()
 	stderrPath string // file that receives the program's standard error
 	key        string // the key that the program increments
-	Counter    int64  // final value of the key; math.MaxInt64 until it is known
 
-	mu        sync.Mutex
-	acks      []ack             // in chronological order; guarded by mu
-	failures  []failure         // in chronological order; guarded by mu
 	responses map[string]string // latest response to each request; guarded by mu
-	exited    bool              // the program has closed its output; guarded by mu
-}
-
-// ack is an acknowledged increment.
-type ack struct {
-	at    time.Duration
-	value int64
-}
-
-// failure is a failed increment.
-type failure struct {
-	at   time.Duration
-	text string
 }
 
 // StartClients starts one client per library. It starts them one at a time, because many
@@ -89,13 +71,13 @@ func (s *Scenario) startClient(t testing.TB, l Library, sentinels []string, as d
 // client is killed when the test finishes.
 func StartClient(t testing.TB, l Library, key string, sentinels []string, as deployment.Credentials) *Client {
 	t.Helper()
-	c := &Client{Library: l, key: key, Counter: math.MaxInt64, responses: map[string]string{}, stderrPath: filepath.Join(t.TempDir(), "stderr")}
+	c := &Client{Library: l, key: key, History: NewHistory(l.Name), responses: map[string]string{}, stderrPath: filepath.Join(t.TempDir(), "stderr")}
 	file, err := os.Create(c.stderrPath)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	c.command = exec.CommandContext(t.Context(), l.argv[0], l.argv[1:]...)
+	c.command = exec.CommandContext(t.Context(), l.Command[0], l.Command[1:]...)
 	c.command.Stderr = file
 	c.command.Env = append(as.Environ(os.Environ()),
 		"SENTINELS="+strings.Join(sentinels, ","), "MASTER_NAME="+testkit.MasterName, "COUNTER_KEY="+c.key)
@@ -126,6 +108,9 @@ func StartClient(t testing.TB, l Library, key string, sentinels []string, as dep
 	t.Cleanup(c.kill)
 	return c
 }
+
+// Kill kills the program and waits for it to exit.
+func (c *Client) Kill() { c.kill() }
 
 // listen records the program's output until it exits.
 func (c *Client) listen(out io.Reader) {
@@ -210,154 +195,13 @@ func (c *Client) response(event string, limit time.Duration) (response string, e
 		return errors.New("not yet: " + c.lastFailure())
 	})
 	if exited {
-		return "", errors.New("program exited: " + c.stderr())
+		return "", errors.New("program exited: " + c.Stderr())
 	}
 	return response, err
 }
 
-// stderr returns the tail of the program's standard error.
-func (c *Client) stderr() string {
+// Stderr returns the tail of the program's standard error.
+func (c *Client) Stderr() string {
 	text, _ := os.ReadFile(c.stderrPath)
 	return string(text[max(0, len(text)-2000):])
-}
-
-// lastFailure returns the most recent failure message. The caller must hold c.mu.
-func (c *Client) lastFailure() string {
-	if len(c.failures) == 0 {
-		return "no failure"
-	}
-	return c.failures[len(c.failures)-1].text
-}
-
-// acknowledged returns the number of acknowledged increments.
-func (c *Client) acknowledged() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.acks)
-}
-
-// Acknowledged returns the results of all acknowledged increments, in chronological order.
-func (c *Client) Acknowledged() []int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	values := make([]int64, len(c.acks))
-	for i, a := range c.acks {
-		values[i] = a.value
-	}
-	return values
-}
-
-// AcknowledgedUpTo returns the number of acknowledged increments whose result was at most limit.
-func (c *Client) AcknowledgedUpTo(limit int64) (n int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, a := range c.acks {
-		if a.value <= limit {
-			n++
-		}
-	}
-	return n
-}
-
-// Tally returns the number of acknowledged increments and how many of them were lost.
-func (c *Client) Tally() (acknowledged, lost int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return countLost(c.acks, c.Counter)
-}
-
-// last returns the most recently acknowledged value, or 0 if there is none.
-func (c *Client) last() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.acks) == 0 {
-		return 0
-	}
-	return c.acks[len(c.acks)-1].value
-}
-
-// CheckResumed returns an error unless at least n increments were acknowledged after the given
-// time.
-func (c *Client) CheckResumed(after time.Duration, n int) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	count := countAfter(c.acks, after)
-	if count < n && c.exited {
-		return fmt.Errorf("%s: the program has exited", c.Name)
-	}
-	return testkit.Check(count >= n, "%s: %d acknowledged, last failure: %s", c.Name, count, c.lastFailure())
-}
-
-func countAfter(acks []ack, after time.Duration) int {
-	at, _ := slices.BinarySearchFunc(acks, after, func(a ack, after time.Duration) int { return int(a.at - after) })
-	return len(acks) - at
-}
-
-// Outage returns the longest time without an acknowledgment in the interval [from, to].
-func (c *Client) Outage(from, to time.Duration) time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	longest, last := time.Duration(0), from
-	for _, a := range c.acks {
-		if a.at > from && a.at <= to {
-			longest = max(longest, a.at-last)
-			last = a.at
-		}
-	}
-	if countAfter(c.acks, to) == 0 { // the client never recovered
-		longest = max(longest, to-last)
-	}
-	return longest
-}
-
-// Failed returns how often each failure message was reported in the interval [from, to].
-func (c *Client) Failed(from, to time.Duration) map[string]int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	sum := map[string]int{}
-	for _, f := range c.failures {
-		if f.at > from && f.at <= to {
-			sum[f.text]++
-		}
-	}
-	return sum
-}
-
-// countLost returns the number of acknowledged increments and how many of them were lost, given
-// that the counter's final value is end. An increment was lost if a later increment returned the
-// same value, or if its value exceeds the final value.
-func countLost(acks []ack, end int64) (acknowledged, lost int) {
-	var kept []int64
-	drop := func(from int64) {
-		for len(kept) > 0 && kept[len(kept)-1] >= from {
-			kept = kept[:len(kept)-1]
-			lost++
-		}
-	}
-	for _, a := range acks {
-		drop(a.value)
-		kept = append(kept, a.value)
-	}
-	if end < math.MaxInt64 { // the final value is known
-		drop(end + 1)
-	}
-	return len(acks), lost
-}
-
-// Repeated reports whether an increment was executed twice in the interval [from, to]. That is the
-// case if the counter grew by more than the number of acknowledged and failed increments.
-func (c *Client) Repeated(from, to time.Duration) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	within := slices.DeleteFunc(slices.Clone(c.acks), func(a ack) bool { return a.at < from || a.at > to })
-	if len(within) == 0 {
-		return false
-	}
-	failures := 0
-	for _, f := range c.failures {
-		if f.at > from && f.at <= to {
-			failures++
-		}
-	}
-	return within[len(within)-1].value-within[0].value > int64(len(within)-1+failures)
 }

@@ -36,7 +36,7 @@ func TestCountLost(t *testing.T) {
 // when the phase ends.
 func TestClientOutage(t *testing.T) {
 	at := func(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
-	c := &Client{}
+	c := &History{}
 	for _, ms := range []int{10, 90, 110, 400, 410, 900} {
 		c.acks = append(c.acks, ack{at: at(ms)})
 	}

@@ -22,7 +22,7 @@ type Library struct {
 	noReplicas    bool          // the library cannot read from replicas
 	Interval      time.Duration // pause between increments; 0 for the default
 
-	argv []string // command line of the program; set by Build
+	Command []string // command line of the program; Build derives it from Dir and Args
 }
 
 // scriptCommand installs the dependencies of an interpreted program and returns its command line.
@@ -50,10 +50,10 @@ func Build(t testing.TB, libraries []Library) []Library {
 	list := slices.Clone(libraries)
 	for i, l := range list {
 		if !strings.HasPrefix(l.Dir, "go/") {
-			list[i].argv = l.scriptCommand(t)
+			list[i].Command = l.scriptCommand(t)
 			continue
 		}
-		list[i].argv = append([]string{testkit.Program(t, "integration/clients/"+l.Dir)}, l.Args...)
+		list[i].Command = append([]string{testkit.Program(t, "integration/clients/"+l.Dir)}, l.Args...)
 	}
 	return list
 }

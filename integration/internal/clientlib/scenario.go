@@ -131,7 +131,7 @@ func (s *Scenario) waitAcks(t testing.TB, c *Client, after time.Duration, n int,
 	ctx, cancel := harness.WithTimeout(t, limit)
 	defer cancel()
 	if err := testkit.Poll(ctx, func() error { return c.CheckResumed(after, n) }); err != nil {
-		return fmt.Errorf("%s: client did not recover within %v: %w\n%s", s.System.Name, RecoveryTimeout, err, c.stderr())
+		return fmt.Errorf("%s: client did not recover within %v: %w\n%s", s.System.Name, RecoveryTimeout, err, c.Stderr())
 	}
 	return nil
 }
