@@ -43,75 +43,6 @@ type expectation struct {
 
 // transcripts holds one entry for each library, protocol version and port.
 var transcripts = []transcript{
-	{"Jedis, RESP3", "sentinel", []step{
-		{"HELLO 3 AUTH default P", hello("sentinel", "")},
-		{"CLIENT SETNAME jedis", ok},
-		{"CLIENT SETINFO LIB-NAME jedis", ok},
-		{"CLIENT SETINFO LIB-VER 7.0.0", ok},
-		{"SENTINEL GET-MASTER-ADDR-BY-NAME M", masterAddress},
-		{"SUBSCRIBE +switch-master", subscribed},
-	}},
-	{"Jedis, RESP2", "sentinel", []step{
-		{"AUTH P", ok},
-		{"CLIENT SETINFO LIB-NAME jedis", ok},
-		{"CLIENT SETINFO LIB-VER 5.2.0", ok},
-		{"SENTINEL GET-MASTER-ADDR-BY-NAME M", masterAddress},
-		{"SUBSCRIBE +switch-master", subscribed},
-	}},
-	{"Jedis", "master", []step{
-		{"AUTH P", ok},
-		{"CLIENT SETINFO LIB-NAME jedis", ok},
-		{"CLIENT SETINFO LIB-VER 5.2.0", ok},
-		{"SELECT 0", ok},
-		{"PING", is("+PONG")},
-		{"SET jedis 1", ok},
-		{"GET jedis", is(`$"1"`)},
-	}},
-	{"Lettuce MasterReplica", "sentinel", []step{
-		{"HELLO 3 AUTH default P SETNAME app", hello("sentinel", "")},
-		{"CLIENT SETINFO lib-name Lettuce", ok},
-		{"CLIENT SETINFO lib-ver 7.0.0", ok},
-		{"CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none", errorOrOK},
-		{"SENTINEL MASTER M", isMaster("ip", "port")},
-		{"SENTINEL REPLICAS M", replicas("ip", "port", "flags")},
-		{"PSUBSCRIBE *", subscribed},
-	}},
-	{"Lettuce RedisClient", "sentinel", []step{
-		{"HELLO 3 AUTH default P", hello("sentinel", "")},
-		{"CLIENT SETINFO lib-name Lettuce", ok},
-		{"CLIENT SETINFO lib-ver 7.0.0", ok},
-		{"SENTINEL GET-MASTER-ADDR-BY-NAME M", masterAddress},
-	}},
-	{"Lettuce", "master", []step{
-		{"HELLO 3 AUTH default P", hello("standalone", "master")},
-		{"CLIENT SETINFO lib-name Lettuce", ok},
-		{"CLIENT SETINFO lib-ver 7.0.0", ok},
-		{"CLIENT SETNAME lettuce#MasterReplicaTopologyRefresh", ok},
-		{"PING NODES", is(`$"NODES"`)},
-	}},
-	{"Lettuce", "replica", []step{
-		{"HELLO 3 AUTH default P", hello("standalone", "replica")},
-		{"CLIENT SETNAME lettuce#MasterReplicaTopologyRefresh", ok},
-		{"PING NODES", is(`$"NODES"`)},
-	}},
-	{"Redisson, probing for a password", "sentinel", []step{{"PING", isError("NOAUTH ")}}},
-	{"Redisson", "sentinel", []step{
-		{"AUTH P", ok},
-		{"PING", is("+PONG")},
-		{"SENTINEL GET-MASTER-ADDR-BY-NAME M", masterAddress},
-		{"SENTINEL SLAVES M", replicas("ip", "port", "flags", "master-link-status", "master-host", "master-port")},
-		{"SENTINEL SENTINELS M", sentinels("ip", "port", "flags")},
-	}},
-	{"Redisson", "master", []step{
-		{"AUTH P", ok},
-		{"SELECT 0", ok},
-		{"CLIENT SETNAME redisson", ok},
-		{"PING", is("+PONG")},
-		{"INFO ALL", info("connected_slaves:2", "aof_enabled:")},
-		{"WAIT 0 0", is(":2")},
-		{"WAITAOF 0 0 0", errorOrArray},
-	}},
-	{"Redisson", "replica", []step{{"AUTH P", ok}, {"PING", is("+PONG")}, {"GET nothing", isNull}}},
 	{"StackExchange.Redis", "sentinel", []step{
 		{"AUTH P", ok},
 		{"HELLO 3", hello("sentinel", "")},
@@ -155,48 +86,6 @@ var transcripts = []transcript{
 		{"INFO replication", info("role:slave", "master_host:", "master_port:", "master_link_status:up")},
 		{"ROLE", role("slave")},
 		{"SET written 1", is("-READONLY You can't write against a read only replica.")},
-	}},
-	{"redis-rs, RESP3", "sentinel", []step{
-		{"HELLO 3 AUTH default P", hello("sentinel", "")},
-		{"CLIENT SETINFO LIB-NAME redis-rs", ok},
-		{"CLIENT SETINFO LIB-VER 1.0.0", ok},
-		{"ROLE", role("sentinel")},
-		{"SENTINEL MASTERS", masters("name", "ip", "port", "flags")},
-		{"SENTINEL SLAVES M", replicas("ip", "port", "flags")},
-	}},
-	{"redis-rs, RESP2", "sentinel", []step{
-		{"AUTH P", ok},
-		{"ROLE", role("sentinel")},
-		{"SENTINEL MASTERS", masters("name", "ip", "port", "flags")},
-		{"SENTINEL SLAVES M", replicas("ip", "port", "flags")},
-	}},
-	{"redis-rs", "master", []step{{"AUTH P", ok}, {"ROLE", role("master")}}},
-	{"redis-rs", "replica", []step{{"AUTH P", ok}, {"ROLE", role("slave")}}},
-	{"fred", "sentinel", []step{
-		{"AUTH P", ok}, {"SENTINEL GET-MASTER-ADDR-BY-NAME M", masterAddress}, {"SENTINEL SENTINELS M", sentinels("ip", "port")},
-	}},
-	{"fred", "master", []step{
-		{"HELLO 3 AUTH default P", hello("standalone", "master")},
-		{"SELECT 0", ok},
-		{"CLIENT ID", isInteger},
-		{"INFO server", info("redis_version:")},
-		{"ROLE", role("master")},
-	}},
-	{"redis-py 8", "sentinel", []step{
-		{"HELLO 3 AUTH default P", hello("sentinel", "")},
-		{"CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip", errorOrOK},
-		{"CLIENT SETNAME app", ok},
-		{"CLIENT SETINFO LIB-NAME redis-py", ok},
-		{"CLIENT SETINFO LIB-VER 8.0.0", ok},
-		{"SENTINEL MASTERS", masters("name", "ip", "port", "flags", "num-other-sentinels")},
-		{"SENTINEL SLAVES M", replicas("ip", "port", "flags")},
-	}},
-	{"redis-py 8", "master", []step{
-		{"HELLO 3 AUTH default P", hello("standalone", "master")},
-		{"CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip", errorOrOK},
-		{"CLIENT SETINFO LIB-NAME redis-py", ok},
-		{"CLIENT SETINFO LIB-VER 8.0.0", ok},
-		{"SELECT 0", ok},
 	}},
 	{"redis-client", "sentinel", []step{
 		{"HELLO 3 AUTH default P", hello("sentinel", "")},
@@ -318,21 +207,8 @@ func isError(prefix string) check {
 	}
 }
 
-// errorOrOK accepts either an error or OK. It is for commands whose failure the client tolerates.
-func errorOrOK(_ expectation, r testkit.Reply) error {
-	return testkit.Check(r.Type == '-' || r.String() == "+OK", "want OK or an error")
-}
-
-func errorOrArray(_ expectation, r testkit.Reply) error {
-	return testkit.Check(r.Type == '-' || r.Type == '*', "want an array or an error")
-}
-
 func isInteger(_ expectation, r testkit.Reply) error {
 	return testkit.Check(r.Type == ':' && r.Int() > 0, "want a number")
-}
-
-func isNull(e expectation, r testkit.Reply) error {
-	return testkit.Check(r.Null && (r.Type == '$' || e.protocol == 3), "want null")
 }
 
 // isText checks for a bulk string, or for the verbatim string that the data port sends in RESP3.

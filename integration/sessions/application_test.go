@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/integration/internal/clientlib"
 	"github.com/holdfast/holdfast/integration/sessions"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
@@ -87,6 +88,13 @@ const responseTimeout = 90 * time.Second
 // command returns the command line that runs the library's test application.
 func command(t testing.TB, l sessions.Library, port int) (path string, args []string) {
 	t.Helper()
+	if l.Program == sessions.Spring {
+		java := append(clientlib.SpringBoot(t, 4),
+			"--spring.data.redis.sentinel.master=${MASTER_NAME}", "--spring.data.redis.sentinel.nodes=${SENTINELS}",
+			"--spring.data.redis.database=${DB}", "--spring.session.timeout=${LIFETIME}s")
+		return java[0], append(java[1:], l.Args...)
+	}
+
 	dir, err := filepath.Abs(".")
 	if err != nil {
 		t.Fatal(err)
@@ -233,7 +241,7 @@ func (a *application) logIn(t testing.TB, users int) {
 		}
 		for range each {
 			b := a.browser("user" + strconv.Itoa(n))
-			a.report(b.check(b.must(t, http.MethodPost, "/login?user="+b.user, http.StatusOK), 0))
+			a.report(b.check(b.must(t, http.MethodPost, "/login"+b.credentials(), http.StatusOK), 0))
 			a.browsers = append(a.browsers, b)
 		}
 	}
@@ -299,6 +307,9 @@ func expire(t testing.TB, c *testkit.Client, minSessions int, applications ...*a
 		left := time.Duration(c.MustDo(t, "PTTL", key).Int()) * time.Millisecond
 		if left < 0 {
 			continue // a session index has no TTL
+		}
+		if applications[0].Program == sessions.Spring && left <= 5*time.Minute {
+			continue // the indexed repository keeps an ended session for its event listeners
 		}
 		keys = append(keys, key)
 		if (left - lifetime).Abs() > lifetime/6 { // some libraries add a margin

@@ -23,6 +23,9 @@ type Library struct {
 	LosesJobs bool
 }
 
+// Spring is the Program of the Spring Boot application in integration/stacks.
+const Spring = "spring"
+
 // Libraries lists the session libraries. Like the other lists, it follows the order in
 // docs/reference/libraries.md.
 var Libraries = []Library{
@@ -38,7 +41,7 @@ var Libraries = []Library{
 	{Name: "@keyv/redis", Version: "5.1.6", Program: "node/stores.js", Args: []string{"keyv"}, Popular: true},
 	{Name: "unstorage", Version: "1.17.6", Program: "node/stores.js", Args: []string{"unstorage"}},
 	{Name: "Better Auth with Redis storage", Version: "1.7.30", Program: "node/better-auth.js"},
-	{Name: "Spring Session emulated over go-redis", Version: "3", Program: "go/spring", Popular: true, Everywhere: true},
+	{Name: "Spring Session's indexed repository", Version: "4.2.0", Program: Spring, Args: []string{"--spring.session.data.redis.repository-type=indexed"}, Everywhere: true},
 	{Name: "scs with goredisstore", Version: "2.9.0", Program: "go/scs", Popular: true},
 	{Name: "gofiber/storage/redis", Version: "3.4.3", Program: "go/fiber"},
 	{Name: "gin-contrib/sessions", Version: "1.0.4", Program: "go/gin", Direct: true},

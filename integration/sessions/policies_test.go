@@ -44,6 +44,15 @@ func TestSessionPoliciesOfLargeApplications(t *testing.T) {
 	f.runCommon(t)
 }
 
+// P1, P4: the guide's policies work with Spring Boot, Spring Security and Spring Session.
+func TestSessionPoliciesOfSpring(t *testing.T) {
+	needFull(t, "java")
+	t.Parallel()
+	f := newPolicyFixture(t, springPolicyLibraries)
+	f.rounds = 2
+	f.runCommon(t)
+}
+
 // needFull skips the test unless the run is a full one and the programs are installed.
 func needFull(t *testing.T, programs ...string) {
 	t.Helper()
@@ -73,7 +82,7 @@ func (f *policyFixture) runCommon(t *testing.T) {
 func TestDocumentedPoliciesAreTested(t *testing.T) {
 	text := harness.ReadRepoFile(t, policyGuide) + harness.ReadRepoFile(t, "README.md")
 	text = strings.Replace(text, sampleDiscovery(t), "", 1)
-	tested := slices.Concat(policyLibraries, fullPolicyLibraries, []sessions.Library{{Name: oauth2Proxy}})
+	tested := slices.Concat(policyLibraries, springPolicyLibraries, fullPolicyLibraries, []sessions.Library{{Name: oauth2Proxy}})
 	for _, line := range regexp.MustCompile(`(?m)^ *SESSION POLICY SET .*`).FindAllString(text, -1) {
 		if !slices.ContainsFunc(tested, func(l sessions.Library) bool {
 			return slices.Equal(splitCommand(line), documentedPolicy(t, policyGuide, l.Name))
@@ -368,7 +377,7 @@ func (f *policyFixture) hasEnded(t *testing.T, b busySession, deadline int64) bo
 	before := f.now(t)
 	status, _, err := b.browser.clone().post("/visit")
 	after, ended := f.now(t), status != http.StatusOK
-	if err != nil && b.site.isSpring() && strings.Contains(err.Error(), "the session was invalidated") {
+	if err != nil && b.site.isSpring() && strings.Contains(err.Error(), "Session was invalidated") {
 		err = nil // Spring Session fails if the key expires between loading and saving it
 	}
 	if err != nil || ended && after < deadline-expirySlack || !ended && before > deadline+expirySlack {

@@ -28,8 +28,12 @@ var policyLibraries = []sessions.Library{
 	{Name: "flask", Program: "python/flask_login_app.py"},
 	{Name: "flask-renew", Program: "python/flask_login_app.py", Args: []string{"renew"}},
 	{Name: "scs", Program: "go/scs"},
-	{Name: "spring", Program: "go/springdefault", Args: []string{harness.RepoPath(springRecording)}},
-	{Name: "spring-noowner", Program: "go/springdefault", Args: []string{harness.RepoPath(springRecording)}},
+}
+
+// springPolicyLibraries continues policyLibraries with the policies for Spring Session.
+var springPolicyLibraries = []sessions.Library{
+	{Name: "spring", Program: sessions.Spring},
+	{Name: "spring-noowner", Program: sessions.Spring},
 }
 
 // fullPolicyLibraries continues policyLibraries with the applications that only a full run tests.
@@ -172,7 +176,7 @@ func (s *site) do(t *testing.T, args ...string) testkit.Reply {
 	return harness.PipelineOnMaster(t, s.cluster, []string{"SELECT", strconv.Itoa(s.database)}, args)[1]
 }
 
-func (s *site) isSpring() bool     { return s.Program == "go/springdefault" }
+func (s *site) isSpring() bool     { return s.Program == sessions.Spring }
 func (s *site) hasOwner() bool     { return slices.Contains(s.policy, "OWNER") }
 func (s *site) hasTombstone() bool { return s.policy[slices.Index(s.policy, "TOMBSTONE")+1] != "0" }
 

@@ -41,7 +41,7 @@ var libraries = []struct {
 	{"rails71-large-versioned", rails71Path, 19534},
 	{"gitea", "@gob/uid", 559},
 	{"scs", "@gob/Values/user", 525},
-	{"spring", "sessionAttr:SPRING_SECURITY_CONTEXT/@java/authentication/principal/username", 3265},
+	{"spring", "sessionAttr:SPRING_SECURITY_CONTEXT/@java/authentication/principal/username", 3717},
 }
 
 func librarySession(tb testing.TB, name string) []byte {
