@@ -110,8 +110,8 @@ const (
 // Random returns a live entry selected by rnd, or nil if there is none. The distribution is roughly
 // uniform, and every node selects the same entry for the same state and rnd. If nearly all keys
 // have expired but are awaiting removal, Random has to search for a live one. Inside View, it gives
-// up and returns nil after half of the remaining work. Inside Update, it continues until the request
-// exceeds its work limit, except that apply level 1 gives up after about a thousand keys.
+// up and returns nil after half of the remaining work. Inside Update, it continues until the
+// request exceeds its work limit, except that apply level 1 gives up after about a thousand keys.
 func (r *Reader) Random(rnd uint64) *Entry {
 	for range randomTries {
 		keys := r.keys()

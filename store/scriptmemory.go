@@ -73,10 +73,7 @@ func (tx *Tx) holdNew(e entry, v Value) {
 	}
 }
 
-// holdChanged accounts for a value derived from the entry's current value. Modifying a large
-// collection copies at most some of its blocks. Whether it does depends on the node, so the
-// estimate assumes that it does: a byte for each unit of the command's work, but at least a block
-// for each element that was changed individually.
+// holdChanged accounts for a value derived from the entry's current value.
 func (tx *Tx) holdChanged(e entry, v Value) {
 	if !tx.held.active {
 		return
@@ -88,18 +85,25 @@ func (tx *Tx) holdChanged(e entry, v Value) {
 		if known, ok := tx.held.values[e]; ok {
 			shared = known.shared
 		}
-		copied := tx.work - tx.held.started
-		if v.typ == TypeList && v.elements != old.elements && copied < listEndWork {
-			copied = 0 // pushes and pops keep rewriting the same blocks
-		} else {
-			if v.typ == TypeList && tx.Level() >= 2 { // searching a list copies nothing
-				copied -= tx.alloc.exempt - tx.held.exempt
-			}
-			copied += max(tx.held.changes, 1) * max(old.typicalBlock()-ChangeWork, 0)
-		}
+		copied := tx.copiedBytes(&old, &v)
 		shared = max(shared-max(before-v.memory(), 0)-copied, 0)
 	}
 	tx.held.set(e, heldValue{owned: max(v.memory()-shared, 0), shared: shared})
+}
+
+// copiedBytes estimates how much of a large collection the nested command has copied to turn old
+// into v. Whether it copies any blocks depends on the node, so the estimate assumes that it does: a
+// byte for each unit of work, but at least a block for each element that was changed individually.
+func (tx *Tx) copiedBytes(old, v *Value) int64 {
+	work := tx.work - tx.held.started
+	if v.typ == TypeList && v.elements != old.elements && work < listEndWork {
+		return 0 // pushes and pops keep rewriting the same blocks
+	}
+
+	if v.typ == TypeList && tx.Level() >= 2 { // searching a list copies nothing
+		work -= tx.alloc.exempt - tx.held.exempt
+	}
+	return work + max(tx.held.changes, 1)*max(old.typicalBlock()-ChangeWork, 0)
 }
 
 func (h *heldMemory) set(e entry, v heldValue) {
