@@ -61,7 +61,7 @@ func newClient() redis.UniversalClient {
 	}
 	addrs, password := []string{os.Getenv("ADDRESS")}, os.Getenv("PASSWORD")
 	if os.Getenv("PLAIN") != "" {
-		// Each command opens a connection and is not retried, so every pod must be able to serve it.
+		// Each command opens a connection and is not retried, so every pod has to serve it.
 		return redis.NewClient(&redis.Options{
 			Addr: addrs[0], Username: "app", Password: password, TLSConfig: secure,
 			MaxRetries: -1, ConnMaxLifetime: time.Millisecond,
