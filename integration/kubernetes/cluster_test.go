@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) {
 	// The scenarios mostly wait, so run all at once. A sandbox does not inherit the flag.
-	_ = flag.Set("test.parallel", "4")
+	_ = flag.Set("test.parallel", "5")
 	os.Exit(testkit.MainUnlessShort(m))
 }
 
