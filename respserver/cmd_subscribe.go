@@ -76,6 +76,8 @@ func (k *topicKind) subscribe(c *client, args [][]byte) resp.Value {
 		// because many libraries resubscribe only after reconnecting.
 		c.CloseUnanswered()
 		return resp.Err(resp.ErrLoading)
+	case c.state.role.Forward && c.state.role.Isolated: // no message would arrive
+		return errNoMasterReply
 	case !c.syncMessages():
 		return errInDoubtReply
 	}

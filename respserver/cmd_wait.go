@@ -34,6 +34,8 @@ const (
 	waitPoll         = 5 * time.Millisecond
 	maxPollInterval  = time.Second
 	pollDelayDivisor = 16 // the poll interval may grow to 1/16 of the time waited so far
+
+	minQueryTimeout = 250 * time.Millisecond
 )
 
 func nextPoll(interval, waited time.Duration) time.Duration {
@@ -132,16 +134,23 @@ func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, rejec
 	if c.seg.wrote {
 		index = c.srv.writtenIndex()
 	}
-	acknowledged := func() int64 { return c.srv.ackCount(c.lc.ctx, index) }
-	if n = acknowledged(); n >= want || c.inExec() {
-		return n, nil
-	}
+
+	// A query to the master may wait for an election, but gets enough time for one round trip.
+	queries := c.lc.ctx
 	var expired <-chan time.Time
 	if timeout > 0 {
-		t := time.NewTimer(timeout)
-		defer t.Stop()
-		expired = t.C
+		var cancel context.CancelFunc
+		queries, cancel = context.WithTimeout(queries, max(timeout, minQueryTimeout))
+		defer cancel()
+		expired = time.After(timeout)
 	}
+
+	acknowledged := func() int64 { return c.srv.ackCount(queries, index) }
+	n = acknowledged()
+	if n >= want || c.inExec() {
+		return n, nil
+	}
+
 	if c.replies.flush() != nil { // do not delay earlier replies
 		return n, nil
 	}

@@ -75,8 +75,8 @@ func (c *client) route(s *step) {
 		if c.runIfBlocking(s) {
 			return
 		}
-		// A tracked read must not be forwarded to the master along with writes.
-		alone := c.state.role.Forward && c.sess.track.on
+		// A read that must be served locally cannot be forwarded to the master along with writes.
+		alone := c.state.role.Forward && !c.forwardsReads()
 		c.addStep(s, !s.call.Spec.Has(command.FlagFast) || len(s.call.Args) > maxInlineArgs || alone)
 	default:
 		c.addLogStep(s)
@@ -148,7 +148,12 @@ func (c *client) reject(e *entry, err error, muted bool) {
 			err = resp.ExecAborted(err)
 		}
 	}
-	reply := c.explainRefusal(resp.Err(err))
+
+	// LOADING is the answer to a probe such as PING, whose sender is waiting for this very node.
+	reply := resp.Err(err)
+	if !isError(reply, resp.ErrLoading) || e.spec.Do.Route != command.RouteLocal {
+		reply = c.explainRefusal(reply)
+	}
 	c.srv.activity.CountError(resp.Error(reply.Bytes()))
 	c.sendReply(reply, muted)
 }

@@ -223,15 +223,20 @@ func TestIsolatedNodeClosesWaitingClients(t *testing.T) {
 	ofMaster := r.dial(t)
 	ofMaster.want("PING", "PONG")
 
-	r.node.setRole(topology.Role{Forward: true, Isolated: true})
+	r.node.setRole(topology.Role{Forward: true})
 	subscriber, monitoring := r.dial(t), r.dial(t)
 	subscriber.want("SUBSCRIBE a", "[subscribe a :1]")
 	monitoring.want("PING", "PONG")
 
+	r.node.setRole(topology.Role{Forward: true, Isolated: true})
 	r.CloseWaiting()
 	ofMaster.wantClosed()
 	subscriber.wantClosed()
 	monitoring.want("PING", "PONG")
+
+	returning := r.dial(t)
+	returning.want("SUBSCRIBE a", noMaster)
+	returning.wantClosed()
 }
 
 // P8: A client that sends AUTH, HELLO, SELECT or PING is about to send a real command, so the
@@ -392,12 +397,16 @@ func TestForwardingNodeIgnoresLocalReads(t *testing.T) {
 	}
 }
 
-// If the master is unreachable, WATCH fails and WAIT counts no replicas.
+// If the master is unreachable, WATCH fails together with its transaction, and WAIT counts no
+// replicas.
 func TestForwardingNodeWithoutMaster(t *testing.T) {
 	t.Parallel()
 	r := start(t, withForwarding(fakeForwarder{errNotMaster, errNotMaster}))
 	p := r.dial(t)
-	p.want("WATCH a", noMaster)
+	p.send("WATCH a", "MULTI")
+	p.wantAll(noMaster, "OK")
+	p.want("SET a 1", noMaster)
+	p.want("EXEC", execAbort)
 	p.wantClosed()
 
 	p = r.dial(t)
@@ -430,6 +439,7 @@ func TestRefusalClosesTheConnection(t *testing.T) {
 
 	reader.want("GET a", "null")
 	r.node.setRole(topology.Role{Loading: true})
+	reader.want("PING", loading)
 	reader.want("GET a", loading)
 	reader.wantClosed()
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// WritesPaused reports whether CLIENT PAUSE is holding back writes.
-func (s *Server) WritesPaused() bool { return s.pause.Current().Blocks(true) }
+// Paused reports whether CLIENT PAUSE is holding back writes or, if writes is false, reads.
+func (s *Server) Paused(writes bool) bool { return s.pause.Current().Blocks(writes) }
 
 // mayWrite reports whether CLIENT PAUSE WRITE applies to a command or, for EXEC, to any queued one.
 func (c *client) mayWrite(e *entry, args [][]byte) bool {

@@ -118,12 +118,14 @@ func checkLoading(c *client, _ *entry, _ [][]byte) error {
 	return resp.ErrLoading
 }
 
-// checkInDoubt rejects every command that follows an in-doubt command, which it could overtake.
-func checkInDoubt(c *client, _ *entry, _ [][]byte) error {
-	if !c.seg.inDoubt {
-		return nil
+// checkInDoubt rejects every command that follows an in-doubt command, which it could overtake. It
+// also rejects the data commands that follow a failure to reach the master, because the client may
+// retry its whole pipeline, or rely on a WATCH that has failed.
+func checkInDoubt(c *client, e *entry, _ [][]byte) error {
+	if c.seg.inDoubt || c.seg.noMaster && e.spec.Do.Route != command.RouteLocal {
+		return resp.ErrNoMaster
 	}
-	return resp.ErrNoMaster
+	return nil
 }
 
 // checkReplica rejects writes unless the node is the master or forwards to it. Every node accepts

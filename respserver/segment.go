@@ -57,6 +57,14 @@ func (s *step) request() command.Request {
 
 func (s *step) isTracked() bool { return s.tracked || s.tx != nil && s.tx.tracked }
 
+// isLogged reports whether s must go through the log.
+func (s *step) isLogged() bool { return s.kind == stepLog && (s.tx == nil || s.tx.hasLogged) }
+
+// sentBack reports whether s is a forwarded read that the master has left to this node.
+func (s *step) sentBack() bool {
+	return s.rejected && isError(s.reply, resp.ErrReadLocally) && !s.isLogged()
+}
+
 // segment collects consecutive commands that execute together. If it contains writes, its reads are
 // short and run inline with the log entry. The steps' arguments alias the reader's buffer, which is
 // overwritten after the pipeline.
@@ -66,8 +74,9 @@ type segment struct {
 	state *localState
 	track *tracker
 
-	inDoubt bool // a command is in doubt, so nothing more may be submitted
-	wrote   bool // the client has written data; used by WAIT
+	inDoubt  bool // a command is in doubt, so nothing more may be submitted
+	noMaster bool // a command failed for lack of a master, so later ones must not overtake it
+	wrote    bool // the client has written data; used by WAIT
 
 	steps       []step
 	batch       *command.Batch  // nil until the first write
@@ -334,7 +343,7 @@ func (g *segment) firstRetry(from int) int {
 		if s.kind == stepAnswered || !s.rejected || !s.reply.IsError() {
 			continue
 		}
-		if why := resp.Error(s.reply.Bytes()); s.throttled() || why == resp.ErrDeferred || why == resp.ErrReplyTooBig && g.logSteps == 0 {
+		if why := resp.Error(s.reply.Bytes()); s.throttled() || why == resp.ErrDeferred || why == resp.ErrReadLocally || why == resp.ErrReplyTooBig && g.logSteps == 0 {
 			return i
 		}
 	}
@@ -391,9 +400,10 @@ func (c *client) runSegment() {
 // than waiting for a read barrier and reading locally.
 //
 // Tracking clients are always served locally. The master may have applied fewer entries than this
-// node, so it could return a value whose invalidation has already been sent.
+// node, so it could return a value whose invalidation has already been sent. So are NO-TOUCH
+// clients, because the master would count their reads as accesses.
 func (c *client) forwardsReads() bool {
-	return c.state.role.Forward && !c.sess.track.on
+	return c.state.role.Forward && !c.sess.track.on && !c.sess.noTouch
 }
 
 // runViaLog submits the segment and encodes the replies. It resubmits steps that were rejected
@@ -401,8 +411,15 @@ func (c *client) forwardsReads() bool {
 func (c *client) runViaLog() {
 	g := &c.seg
 	for from, to := 0, 0; to < len(g.steps) && (from == 0 || c.replies.err == nil); from = to {
-		g.submit(from)
+		if !g.steps[from].sentBack() {
+			g.submit(from)
+		}
 		retried := c.retryThrottled(from, func() { g.submit(from) })
+		if g.steps[from].sentBack() {
+			to = c.readLocally(from)
+			continue
+		}
+
 		if s := &g.steps[from]; s.waiter != nil {
 			c.await(s)
 		}
@@ -412,6 +429,27 @@ func (c *client) runViaLog() {
 		}
 		c.encode(from, to)
 	}
+}
+
+// readLocally executes the consecutive reads that start at steps[from] on this node's state, and
+// returns the index of the next step. The read barrier makes them as fresh as on the master.
+func (c *client) readLocally(from int) (to int) {
+	g := &c.seg
+	all := g.steps
+	for to = from; to < len(all) && !all[to].isLogged(); to++ {
+		s := &all[to]
+		if s.kind == stepLog { // a read-only transaction
+			s.kind = stepExec
+		}
+		if s.kind != stepAnswered {
+			s.reply, s.rejected = resp.None, false
+		}
+	}
+
+	g.steps = all[from:to]
+	c.runReads()
+	g.steps = all
+	return to
 }
 
 // runReads executes a read-only segment. It encodes each view's replies before opening the next

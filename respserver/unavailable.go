@@ -3,6 +3,7 @@ package respserver
 import (
 	"cmp"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -43,10 +44,10 @@ func (c *client) explainRefusal(reply resp.Value) resp.Value {
 	}
 
 	text := resp.Error(reply.Bytes())
-	if text == resp.ErrFencedRead {
+	if strings.HasPrefix(string(text), string(resp.ErrFencedRead)) { // a script appends its position
 		text = resp.ErrFencedReply
 	}
-	if code := resp.Code(text); code != "READONLY" && code != "LOADING" && code != "MASTERDOWN" {
+	if code := resp.Code(text); code != "READONLY" && code != "LOADING" {
 		return reply
 	}
 
@@ -54,6 +55,7 @@ func (c *client) explainRefusal(reply resp.Value) resp.Value {
 	serving := c.state.role.ActsAsMaster() && c.srv.primacy().Writable() && text != resp.ErrNoMaster && text != resp.ErrLoading
 	if !serving && !c.info.survivesFence() {
 		c.refused = true
+		c.seg.noMaster = c.seg.noMaster || text == resp.ErrNoMaster
 	}
 
 	if c.srv.cfg.Outage != nil && (text == resp.ErrReadOnly || text == resp.ErrNoMaster) {

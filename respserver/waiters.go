@@ -24,6 +24,10 @@ func (c *client) runIfBlocking(s *step) bool {
 	case c.srv.cfg.Waiters == nil:
 	case s.kind == stepRead:
 		s.read = &blocking.Read{Wait: wait}
+	// The element reaches the client through this node's log, so it would be lost if the log is stuck.
+	case c.state.role.Forward && !c.state.awaitReadBarrier():
+		c.reject(s.call.entry, resp.ErrNoMaster, s.muted)
+		return true
 	default:
 		s.waiter = c.srv.cfg.Waiters.Register(c.lc.interruptSleep)
 	}

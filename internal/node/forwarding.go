@@ -27,6 +27,7 @@ func (r *replica) openRelay(later *Node) (*forward.Relay, error) {
 		FSM: r.fsm, Proposer: r.proposer, Timeouts: &r.requests.Timeouts, Log: r.log,
 		Confirm: r.raft.Confirm, Role: r.roles.Role, ServingTerm: r.roles.ServingTerm,
 		NoMemory: r.memory.Refusal, Denied: later.deniedInScript,
+		Paused: func(writes bool) bool { return later.data.Paused(writes) },
 	})
 	relay := forward.NewRelay(forward.RelayConfig{
 		Self:        r.settings.Config().NodeID,

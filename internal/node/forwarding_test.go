@@ -18,7 +18,7 @@ func TestForwardedWritesAreRejectedIndividually(t *testing.T) {
 	n := m.node
 	f := forward.NewExecutor(forward.ExecutorConfig{
 		FSM: n.fsm, Proposer: n.proposer, Log: n.log, Role: n.roles.Role,
-		NoMemory: func() error { return resp.ErrOOM },
+		NoMemory: func() error { return resp.ErrOOM }, Paused: n.data.Paused,
 	})
 	call := func(cmd ...string) command.Call {
 		args := byteArgs(cmd)

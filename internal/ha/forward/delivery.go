@@ -166,7 +166,7 @@ func (d *delivery) complete(list []Result) {
 
 // resubmitted reports whether the server retries a client's request that failed with the error why.
 func resubmitted(why resp.Error) bool {
-	return why == resp.ErrDeferred || why == resp.ErrScriptThrottled
+	return why == resp.ErrDeferred || why == resp.ErrReadLocally || why == resp.ErrScriptThrottled
 }
 
 // notMaster reports whether all requests were rejected because the peer is not the master.

@@ -26,8 +26,9 @@ type ExecutorConfig struct {
 
 	Confirm     func(ctx context.Context) error // confirms this node's leadership
 	Role        func() topology.Role
-	ServingTerm func() uint64 // 0 unless this node is the master
-	NoMemory    func() error  // non-nil if writes that add data must be rejected
+	ServingTerm func() uint64          // 0 unless this node is the master
+	NoMemory    func() error           // non-nil if writes that add data must be rejected
+	Paused      func(writes bool) bool // reports whether CLIENT PAUSE holds back writes or reads
 	Denied      func(origin int64, c *command.Call, why acl.Denial, object []byte)
 }
 
@@ -44,6 +45,16 @@ func NewExecutor(cfg ExecutorConfig) *Executor { return &Executor{cfg} }
 // batches bypass the log. If memory or disk space is low, the affected writes are rejected
 // individually, as they are for local clients.
 func (e *Executor) Submit(b *command.Batch) {
+	if e.cfg.Paused(slices.ContainsFunc(b.Requests, isLogged)) {
+		// The sender retries as it does during an election. Holding the batch here instead would leave
+		// it in doubt once the sender's timeout expires.
+		b.Start()
+		for i := range len(b.Requests) {
+			b.Complete(i, command.Rejected, resp.Err(resp.ErrReadOnly))
+		}
+		return
+	}
+
 	role := e.cfg.Role()
 	rejected := make([]error, len(b.Requests))
 	for i := range b.Requests {
@@ -110,22 +121,21 @@ func (e *Executor) read(b *command.Batch) {
 		rejection = resp.ErrReadOnly
 	}
 
-	reads, held := reader{Executor: e, abandoned: b.Abandoned}, int64(0)
+	reads := reader{Executor: e, abandoned: b.Abandoned}
 	for i := range len(b.Requests) {
 		var reply resp.Value
 		if rejection == nil {
 			reply, rejection = reads.execute(&b.Requests[i])
 		}
-		if rejection != nil {
-			b.Complete(i, command.Rejected, resp.Err(rejection))
-			continue
+		if rejection == nil {
+			rejection = reads.charge(reply)
 		}
 
-		held += reply.Memory()
-		if held > command.MaxBatchReplyBytes {
-			rejection = resp.ErrDeferred
+		if rejection != nil {
+			b.Complete(i, command.Rejected, resp.Err(rejection))
+		} else {
+			b.Complete(i, command.Replied, reply)
 		}
-		b.Complete(i, command.Replied, reply)
 	}
 }
 
@@ -134,6 +144,29 @@ type reader struct {
 	*Executor
 	abandoned func() bool // see command.Batch; may be nil
 	ticked    bool        // a tick has been committed since the request arrived
+	replied   int64       // size of the replies so far, in bytes
+}
+
+// maxReadBytes limits the replies to one request's reads. Both nodes buffer a forwarded reply in
+// full, and it delays all other clients of their connection, whereas a local reply is streamed.
+const maxReadBytes = 128 << 10
+
+// charge counts a reply. It returns the error with which to reject the read if the reply does not fit.
+func (e *reader) charge(reply resp.Value) error {
+	// Below level 2, the sender may run release 0.1.0, which would pass ErrReadLocally to its client.
+	if e.cfg.FSM.Level() < 2 {
+		if e.replied > command.MaxBatchReplyBytes {
+			return resp.ErrDeferred
+		}
+		e.replied += reply.Memory()
+		return nil
+	}
+
+	e.replied += reply.Size(valueBytes, maxReadBytes)
+	if e.replied > maxReadBytes {
+		return resp.ErrReadLocally
+	}
+	return nil
 }
 
 // execute returns the reply to q, or the error with which to reject q. After resp.ErrReadOnly, the

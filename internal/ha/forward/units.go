@@ -288,12 +288,14 @@ type results struct {
 	size  int // encoded size in bytes
 }
 
+// valueBytes is the memory per decoded value, excluding its payload.
+const valueBytes = 64
+
 // resultsOf returns the results of the completed batch b. A reply that does not fit into the
 // response is replaced by an error. The limit applies to the memory that the receiver needs for the
 // decoded replies, which is more than their size on the wire.
 func resultsOf(index uint64, b *command.Batch) results {
-	const rest = 256      // bytes reserved for each remaining request
-	const valueBytes = 64 // memory per decoded value, excluding its payload
+	const rest = 256 // bytes reserved for each remaining request
 	space := int64(maxResponse - rest*len(b.Requests))
 	e := results{index: index, list: make([]Result, len(b.Requests)), size: 2 * binary.MaxVarintLen64}
 	for i := range b.Requests {

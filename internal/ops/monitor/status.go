@@ -350,7 +350,7 @@ func (m *Monitor) rejection(diskFull, diskShort bool) string {
 		return status.RefusesKeys
 	case memory != nil:
 		return status.RefusesMemory
-	case m.cfg.Data.WritesPaused():
+	case m.cfg.Data.Paused(true):
 		return status.RefusesPaused
 	}
 	return ""

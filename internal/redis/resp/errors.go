@@ -339,6 +339,9 @@ const (
 	// ErrReplyTooBig is returned when the reply to a forwarded read is too large to send back to
 	// the client's node.
 	ErrReplyTooBig = Error("ERR reply is too large to forward; send the command directly to the master")
+	// ErrReadLocally tells a forwarding node that the reply to a read is large. That node then serves
+	// the read from its own state, so clients never see this error.
+	ErrReadLocally = Error("ERR reply is large; execute the read on the forwarding node")
 	// ErrDeferred is returned for pipelined commands when the replies to earlier scripts use too
 	// much memory. The client's node resubmits the commands once it has started sending those
 	// replies.
