@@ -68,7 +68,7 @@ func checkRejectsWrites(t *testing.T, nodes ...*holdfasttest.Node) {
 
 func TestFailover(t *testing.T) {
 	t.Parallel()
-	c := holdfasttest.StartCluster(t, 3, patient)
+	c := holdfasttest.StartCluster(t, 3, patient, "replica-mode redis")
 	write := failoverClient(t, c)
 	write()
 	for range 2 {
@@ -117,7 +117,7 @@ func TestKill(t *testing.T) {
 
 func TestPartition(t *testing.T) {
 	t.Parallel()
-	c := holdfasttest.StartCluster(t, 5, patient)
+	c := holdfasttest.StartCluster(t, 5, patient, "replica-mode redis")
 	write := failoverClient(t, c)
 	write()
 	old := c.Master()
@@ -157,7 +157,7 @@ func TestPartitionWithoutMajority(t *testing.T) {
 // A node that has missed more than the retained log catches up from a snapshot in memory.
 func TestHealSendsSnapshot(t *testing.T) {
 	t.Parallel()
-	c := holdfasttest.StartCluster(t, 3, patient)
+	c := holdfasttest.StartCluster(t, 3, patient, "replica-mode redis")
 	behind := without(c.Nodes(), c.Master())[0]
 	c.Partition(behind)
 	// The retained log is 2 MiB. The writes before it must not fit in one AppendEntries request,
@@ -181,7 +181,7 @@ func TestHealSendsSnapshot(t *testing.T) {
 func TestFastForwardInCluster(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
-	c := holdfasttest.StartCluster(t, 3, "read-mode lease", patient)
+	c := holdfasttest.StartCluster(t, 3, "read-mode lease", "replica-mode redis", patient)
 	master := c.Master().Addr()
 	term, before := info(t, master)["raft_term"], serverTime(t, master)
 	query(t, master, "SET", "short", "v", "EX", "86400")

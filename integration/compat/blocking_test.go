@@ -33,7 +33,7 @@ func startBlocked(t testing.TB, n *testkit.Node, args ...string) *testkit.Client
 // Blocked clients are served in FIFO order, whichever node they are connected to.
 func TestBlockedClientsShareOneQueue(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	producer := testkit.MustDial(t, c.Nodes[at].Addr())
 	var waiting []*testkit.Client
@@ -61,7 +61,7 @@ func TestBlockedClientsShareOneQueue(t *testing.T) {
 func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 	t.Parallel()
 	const workers = 20
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	producer, replica := testkit.MustDial(t, c.Nodes[at].Addr()), c.Nodes[(at+1)%3]
 	for range workers {
@@ -94,7 +94,7 @@ func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 // Changing the cluster secret replaces the connections between nodes. Workers stay blocked.
 func TestWorkersStayBlockedDuringSecretRotation(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	producer := testkit.MustDial(t, c.Nodes[at].Addr())
 	worker := startBlocked(t, c.Nodes[(at+1)%3], "BRPOP", queues[0], "0")

@@ -51,10 +51,10 @@ func startRedisShard(t testing.TB) *shard {
 }
 
 // startShard starts three Holdfast nodes with cluster-client-port and the given flags.
-func startShard(t testing.TB, flags ...string) *shard {
+func startShard(t testing.TB) *shard {
 	t.Helper()
 	first := testkit.Ports(t)
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: flags, NodeArgs: func(i int) []string {
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{NodeArgs: func(i int) []string {
 		return []string{"--cluster-client-port", strconv.Itoa(first + i)}
 	}})
 	master := c.WaitHealthy(deployment.HealthyTimeout)
@@ -268,6 +268,9 @@ func TestOneShardLooksLikeRedisCluster(t *testing.T) {
 				ids[i] = strings.NewReplacer("%0", s.id(t, 0), "%1", s.id(t, 1))
 			}
 			for _, call := range clusterCalls {
+				if role == "replica" && (call == "SWAPDB 0 1" || call == "FLUSHALL x") {
+					continue // a write without keys cannot be redirected, so it is forwarded
+				}
 				want := systems[0].query(t, clients[0], strings.Fields(ids[0].Replace(call))...)
 				if got := systems[1].query(t, clients[1], strings.Fields(ids[1].Replace(call))...); got != want {
 					t.Errorf("RESP%s, %s, %s:\n got %s\nwant %s", proto, role, call, got, want)
@@ -317,10 +320,11 @@ var clusterScripts = []string{
 // transactions and on a forwarding replica.
 func TestClusterModeScriptsUseOneSlot(t *testing.T) {
 	t.Parallel()
-	reference, ours := startRedisShard(t), startShard(t, "--replica-mode", "forward")
+	reference, ours := startRedisShard(t), startShard(t)
 	want := testkit.MustDial(t, reference.addrs[0])
 	for _, addr := range ours.addrs[:2] {
 		got := testkit.MustDial(t, addr)
+		got.MustDo(t, "READONLY") // otherwise the replica redirects
 		for _, script := range clusterScripts {
 			for _, call := range [][]string{{"EVAL", script, "1", "foo"}, {"EVAL", script, "2", "foo", "bar"}, {"MULTI"}, {"EVAL", script, "1", "foo"}, {"EXEC"}} {
 				if a, b := ours.query(t, got, call...), reference.query(t, want, call...); a != b {

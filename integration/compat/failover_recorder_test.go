@@ -149,9 +149,23 @@ func recordFailover(t *testing.T, s *deployment.System, crash bool) []string {
 	}
 	s.WaitHealthy(t)
 	r.awaitEvent(t, "+role-change slave OLD")
+	r.awaitDrained(t, old)
 	r.probe(t, s.Machines[next])
 
 	return r.transcript()
+}
+
+// awaitDrained waits until a machine has closed all connections to its data port.
+func (r *failoverRecording) awaitDrained(t *testing.T, machine int) {
+	t.Helper()
+	for _, p := range r.taps {
+		if p.machine == machine && !p.kind.sentinel {
+			testkit.Eventually(t, harness.Timeout, "the old master disconnects its clients", func() error {
+				_, closed := p.received()
+				return testkit.Check(closed, "still connected: %s", p.kind.name)
+			})
+		}
+	}
 }
 
 func (r *failoverRecording) transcript() (lines []string) {

@@ -14,10 +14,29 @@ func TestIdleReplicasAreUpToDate(t *testing.T) {
 	t.Parallel()
 	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
-	replicas := []string{c.Nodes[(at+1)%3].Addr(), c.Nodes[(at+2)%3].Addr()}
+	forwarding, local := c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
 	t.Run("WAIT", func(t *testing.T) { checkWaitCounts(t, harness.DialMaster(t, c)) })
-	t.Run("replicas", func(t *testing.T) { replicaLag(t, harness.DialMaster(t, c), replicas) })
-	t.Run("caches", func(t *testing.T) { checkInvalidations(t, c, replicas[0]) })
+	t.Run("caches", func(t *testing.T) { checkInvalidations(t, c, forwarding.Addr()) })
+
+	local.AddArgs("--replica-mode", "redis")
+	local.Kill9()
+	local.Start()
+	c.WaitHealthy(harness.Timeout)
+	t.Run("local reads", func(t *testing.T) { replicaLag(t, harness.DialMaster(t, c), []string{local.Addr()}) })
+	t.Run("local reads after WAIT", func(t *testing.T) { checkReadAfterWait(t, harness.DialMaster(t, c), local) })
+}
+
+// checkReadAfterWait checks that a replica shows a write once WAIT has counted it (P2).
+func checkReadAfterWait(t testing.TB, m *testkit.Client, replica *testkit.Node) {
+	t.Helper()
+	r := testkit.MustDial(t, replica.Addr())
+	for range 100 {
+		want := m.MustDo(t, "INCR", "waited").Int()
+		m.MustDo(t, "WAIT", "2", "0")
+		if got := r.MustDo(t, "GET", "waited").Int(); got != want {
+			t.Fatalf("the replica shows %d after WAIT, want %d", got, want)
+		}
+	}
 }
 
 // checkWaitCounts checks that WAIT and WAITAOF count a replica as soon as a write is acknowledged
@@ -39,7 +58,7 @@ func checkWaitCounts(t testing.TB, m *testkit.Client) {
 
 // A write appears on a replica without waiting for the next heartbeat.
 func BenchmarkIdleReplicaLag(b *testing.B) {
-	c := harness.StartStableCluster(b, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(b, testkit.ClusterOptions{Args: []string{"--replica-mode", "redis"}})
 	at := c.WaitHealthy(harness.Timeout)
 	lag := replicaLag(b, harness.DialMaster(b, c), []string{c.Nodes[(at+1)%3].Addr(), c.Nodes[(at+2)%3].Addr()})
 	harness.CheckLatency(b, "median", lag, 5*time.Millisecond)
@@ -50,7 +69,7 @@ func replicaLag(t testing.TB, m *testkit.Client, replicas []string) time.Duratio
 	t.Helper()
 	var took []time.Duration
 	for i := range 20 {
-		r := testkit.MustDial(t, replicas[i%2])
+		r := testkit.MustDial(t, replicas[i%len(replicas)])
 		testkit.Pause(t.Context(), 20*time.Millisecond)
 		want := strconv.Itoa(i)
 		m.MustDo(t, "SET", "shown", want)
@@ -71,12 +90,6 @@ func replicaLag(t testing.TB, m *testkit.Client, replicas []string) time.Duratio
 // write by another client must.
 func checkInvalidations(t testing.TB, c *testkit.Cluster, addr string) {
 	t.Helper()
-	admin := testkit.MustDial(t, addr)
-	admin.MustDo(t, "CONFIG", "SET", "replica-mode", "forward")
-	testkit.Eventually(t, harness.Timeout, "the replica starts forwarding", func() error {
-		_, err := admin.Do("SET", "forwarded", "v")
-		return err
-	})
 	client := dialCaching(t, addr)
 	for i := range 20 {
 		want := strconv.Itoa(i)

@@ -12,11 +12,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P8: a replica behaves like a Redis replica: it rejects writes and gives the same replies to other
-// commands.
+// P8: with replica-mode "redis", a replica rejects writes and replies to other commands as a Redis
+// replica does.
 func TestReplicaRepliesMatchRedis(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "redis"}})
 	primary := testkit.StartRedis(t)
 	reference := testkit.StartReplica(t, primary)
 	at := c.WaitMaster(harness.Timeout)
@@ -28,6 +28,7 @@ func TestReplicaRepliesMatchRedis(t *testing.T) {
 			return errors.Join(err, testkit.Check(string(r.Text) == "1", "got %v", r))
 		})
 	}
+	var inMulti, refused bool
 	for _, line := range []string{
 		"SET a b", "SETEX a 10 b", "GETEX a EX 5", "GETDEL a", "INCR a", "APPEND a b", "EXPIRE a 5", "PERSIST a", "DEL a", "UNLINK a",
 		"RENAME a b", "FLUSHDB", "FLUSHALL", "MSET a b c d", "COPY a b", "MOVE a 1", "SWAPDB 0 1",
@@ -40,6 +41,16 @@ func TestReplicaRepliesMatchRedis(t *testing.T) {
 		ours, gotErr := got.Do(args...)
 		if theirs.String() != ours.String() {
 			t.Errorf("%s: got %v, want %v (%v, %v)", line, ours, theirs, gotErr, wantErr)
+		}
+
+		// Unlike Redis, the replica then disconnects the client, so that it looks for the master.
+		inMulti = line == "MULTI" || inMulti && line != "EXEC" && line != "DISCARD"
+		refused = refused || strings.HasPrefix(ours.String(), "-READONLY")
+		if refused && !inMulti {
+			if err := got.WaitClosed(harness.Timeout); err != nil {
+				t.Fatalf("after %s: %v", line, err)
+			}
+			got, refused = testkit.MustDial(t, c.Nodes[(at+1)%3].Addr()), false
 		}
 	}
 	role := got.MustDo(t, "ROLE")

@@ -123,6 +123,14 @@ func TestSentinelRepliesMatchRedis(t *testing.T) {
 				t.Errorf("%s: got %v, want %v", line, ours, theirs)
 			}
 		}
+
+		if args[0] == "PSUBSCRIBE" {
+			event, err := got.Read()
+			payload := fmt.Sprint("master mymaster 127.0.0.1 ", c.Nodes[0].Port)
+			if !slices.Equal(event.Strings(), []string{"pmessage", "*", "+reset-master", payload}) {
+				t.Errorf("a new subscriber got %v, %v; want +reset-master", event, err)
+			}
+		}
 	}
 }
 

@@ -66,11 +66,11 @@ func (c *cachingClient) get(key string) error {
 	return err
 }
 
-// P2: a forwarding replica that is cut off from the cluster cannot send invalidations, so it
-// disconnects its tracking clients and their REDIRECT targets. Other subscribers stay connected.
+// P2: a forwarding replica that is cut off from the cluster cannot send invalidations or
+// messages, so it disconnects its tracking clients, their REDIRECT targets and other subscribers.
 func TestCutOffForwardingReplicaClosesTrackingClients(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--replica-mode", "forward"}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	at := c.WaitHealthy(harness.Timeout)
 	replica := c.Nodes[(at+1)%3]
 	caching := dialCaching(t, replica.Addr())
@@ -83,12 +83,11 @@ func TestCutOffForwardingReplicaClosesTrackingClients(t *testing.T) {
 	subscriber.MustDo(t, "SUBSCRIBE", "news")
 
 	harness.InjectFaults(t, replica, map[string]any{"cut": []string{c.Nodes[at].ID, c.Nodes[(at+2)%3].ID}})
-	for name, client := range map[string]*testkit.Client{"RESP3": caching.Client, "redirected": redirected, "target": target} {
+	for name, client := range map[string]*testkit.Client{"RESP3": caching.Client, "redirected": redirected, "target": target, "subscriber": subscriber} {
 		if err := client.WaitClosed(harness.Timeout); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	subscriber.MustDo(t, "PING")
 }
 
 // rueidisCache is a rueidis client with client-side caching.

@@ -85,7 +85,7 @@ var transcripts = []transcript{
 		{"AUTH P", ok},
 		{"INFO replication", info("role:slave", "master_host:", "master_port:", "master_link_status:up")},
 		{"ROLE", role("slave")},
-		{"SET written 1", is("-READONLY You can't write against a read only replica.")},
+		{"SET written 1", ok},
 	}},
 	{"redis-client", "sentinel", []step{
 		{"HELLO 3 AUTH default P", hello("sentinel", "")},

@@ -34,7 +34,7 @@ func TestCorruptLogStopsTheNode(t *testing.T) {
 	c.WaitHealthy(harness.Timeout)
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 	testkit.Eventually(t, harness.Timeout, "the value is restored", func() error {
-		r, err := harness.Query(corrupt, "GET", "role")
+		r, err := harness.ReadLocal(corrupt, "GET", "role")
 		if err != nil {
 			return err
 		}

@@ -28,7 +28,7 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 			n := c.Nodes[odd]
 			m.MustDo(t, "SET", "precious", "value")
 			testkit.Eventually(t, harness.Timeout, "the value is replicated", func() error {
-				got, err := harness.Query(n, "GET", "precious")
+				got, err := harness.ReadLocal(n, "GET", "precious")
 				return errors.Join(err, testkit.Check(string(got.Text) == "value", "%s has %v", n.ID, got))
 			})
 			flipped := n.LogLines("faults", "flipped=true")
@@ -54,9 +54,7 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 			}
 			n.Start()
 			c.WaitHealthy(harness.Timeout)
-			if got := string(harness.MustQuery(t, n, "GET", "precious").Text); got != "value" {
-				t.Errorf("value after restart = %q", got)
-			}
+			harness.WaitLocalValue(t, n, "precious", "value")
 			waitDigestsAgree(t, c, every)
 		})
 	}

@@ -48,7 +48,7 @@ func massExpiry(t testing.TB, c *testkit.Cluster) (latencies []time.Duration, st
 	latencies = readDuring(t, c, 4*time.Second)
 	for _, n := range c.Nodes {
 		testkit.Eventually(t, harness.Timeout, "all expired keys are removed from "+n.ID, func() error {
-			got, err := harness.Query(n, "DBSIZE")
+			got, err := harness.ReadLocal(n, "DBSIZE")
 			return errors.Join(err, testkit.Check(got.Int() == 1, "%d keys left", got.Int()-1))
 		})
 	}
@@ -99,7 +99,7 @@ func readDuring(t testing.TB, c *testkit.Cluster, d time.Duration) []time.Durati
 func TestReadsSucceedDuringMassExpiry(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t)
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	master := c.Nodes[c.WaitMaster(harness.Timeout)]
 	replica := harness.OtherNodes(c, master)[0]
 	direct, forwarded, tracking := testkit.MustDial(t, master.Addr()), testkit.MustDial(t, replica.Addr()), testkit.MustDial(t, replica.Addr())

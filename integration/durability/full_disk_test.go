@@ -124,7 +124,7 @@ func TestFullFileSystemStopsTheNode(t *testing.T) {
 	full.Start()
 	c.WaitHealthy(harness.Timeout)
 	testkit.Eventually(t, harness.Timeout, "the node catches up", func() error {
-		got, err := harness.Query(full, "GET", "kept")
+		got, err := harness.ReadLocal(full, "GET", "kept")
 		return errors.Join(err, testkit.Check(string(got.Text) == "value", "got %v", got))
 	})
 	if !hasReserve(full) {

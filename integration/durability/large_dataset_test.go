@@ -62,7 +62,7 @@ func checkSameData(t testing.TB, c *testkit.Cluster, keys, missed int) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		testkit.Eventually(t, harness.Timeout, n.ID+" has all keys", func() error {
-			got, err := harness.Query(n, "DBSIZE")
+			got, err := harness.ReadLocal(n, "DBSIZE")
 			return errors.Join(err, testkit.Check(got.Int() == int64(keys+missed), "%d keys, want %d", got.Int(), keys+missed))
 		})
 		for range 20 {
@@ -74,7 +74,11 @@ func checkSameData(t testing.TB, c *testkit.Cluster, keys, missed int) {
 				}
 				sample = append(sample, key)
 			}
-			for i, got := range harness.MustQuery(t, n, sample...).Strings() {
+			values, err := harness.ReadLocal(n, sample...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i, got := range values.Strings() {
 				if key := sample[i+1]; got != workload.ValueOf(key) {
 					t.Fatalf("%s: %s holds %.40q …", n.ID, key, got)
 				}

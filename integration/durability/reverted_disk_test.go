@@ -109,7 +109,7 @@ func TestClonedDiskMustBeRestored(t *testing.T) {
 func awaitKey(t *testing.T, n *testkit.Node, want string) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, n.ID+" has the key", func() error {
-		reply, err := harness.Query(n, "GET", "k")
+		reply, err := harness.ReadLocal(n, "GET", "k")
 		return testkit.Check(string(reply.Text) == want, "got %v, %v", reply, err)
 	})
 }

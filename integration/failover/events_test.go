@@ -27,6 +27,10 @@ func record(t testing.TB, c *testkit.Cluster, n *testkit.Node) *recorder {
 	harness.WaitEqualInfo(t, c, "raft_applied_index")
 	client := testkit.MustDial(t, n.SentinelAddr())
 	client.MustDo(t, "PSUBSCRIBE", "*")
+	if greeting, err := client.Read(); !slices.Contains(greeting.Strings(), "+reset-master") {
+		t.Fatalf("a new subscriber got %v, %v; want +reset-master", greeting, err)
+	}
+
 	r := &recorder{node: n}
 	var wg sync.WaitGroup
 	wg.Go(func() {

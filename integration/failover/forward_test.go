@@ -17,13 +17,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-func forwardFlags() []string { return []string{"--replica-mode", "forward"} }
-
-// When replica-mode is set to "forward", a replica gives the same replies as the master in RESP2
-// and RESP3, except for commands about the node itself.
+// A replica gives the same replies as the master in RESP2 and RESP3,
+// except for commands about the node itself.
 func TestForwardedScripts(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: append(forwardFlags(), "--enable-debug-command", "yes")})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--enable-debug-command", "yes"}})
 	replica := func() string { return c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%len(c.Nodes)].Addr() }
 	// Skip these scripts, because replies such as ROLE and HELLO depend on the node's role.
 	nodeSpecific := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"}
@@ -53,7 +51,7 @@ func TestForwardedScripts(t *testing.T) {
 // lost or duplicated.
 func TestHandoverUnderForwardedLoad(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	old := c.WaitHealthy(harness.Timeout)
 	var total atomic.Int64
 	var increments []func() error
@@ -86,7 +84,7 @@ func TestHandoverUnderForwardedLoad(t *testing.T) {
 // connection's writes.
 func TestForwardedWait(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	old := c.WaitHealthy(harness.Timeout)
 	r := testkit.MustDial(t, c.Nodes[(old+1)%3].Addr())
 	for range 20 {
@@ -111,7 +109,7 @@ func TestForwardedWait(t *testing.T) {
 func TestForwardedReadOutlastsSlowElection(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	master := c.WaitHealthy(harness.Timeout)
 	r := testkit.MustDial(t, c.Nodes[(master+1)%3].Addr())
 	r.MustDo(t, "SET", "k", "v")
@@ -124,13 +122,24 @@ func TestForwardedReadOutlastsSlowElection(t *testing.T) {
 // A replica forwards large values and long pipelines completely and in order.
 func TestForwardedLargeValuesAndPipelines(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	r := testkit.MustDial(t, c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%3].Addr())
 	big := strings.Repeat("x", harness.Pick(3, 20)<<20)
 	r.MustDo(t, "SET", "big", big)
 	if got := r.MustDo(t, "GETEX", "big", "PERSIST"); string(got.Text) != big {
 		t.Errorf("wrote %d bytes, read back %d", len(big), len(got.Text))
 	}
+
+	// The replica serves large reads itself, even those that would exceed a response (P7).
+	repeats := 1 + 128<<20/len(big)
+	reads, err := r.Pipeline(
+		[]string{"STRLEN", "big"}, []string{"GET", "big"}, []string{"PING"}, []string{"GET", "none"},
+		[]string{"MULTI"}, append([]string{"MGET"}, slices.Repeat([]string{"big"}, repeats)...), []string{"EXEC"},
+	)
+	if err != nil || string(reads[1].Text) != big || !reads[3].Null || len(reads[6].Elems) != 1 || len(reads[6].Elems[0].Elems) != repeats {
+		t.Fatalf("large reads returned wrong replies (error: %v)", err)
+	}
+
 	var commands [][]string
 	for i := range 5000 {
 		key := fmt.Sprintf("many:%d", i%7)
@@ -147,13 +156,71 @@ func TestForwardedLargeValuesAndPipelines(t *testing.T) {
 	}
 }
 
+// CLIENT PAUSE on the master also holds back the writes that replicas forward.
+func TestForwardedWritesArePaused(t *testing.T) {
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	at := c.WaitHealthy(harness.Timeout)
+	master, replica := testkit.MustDial(t, c.Nodes[at].Addr()), c.Nodes[(at+1)%3]
+	master.MustDo(t, "CLIENT", "PAUSE", "600000", "WRITE")
+
+	writer := testkit.MustDial(t, replica.Addr())
+	if err := writer.Send("SET", "k", "v"); err != nil {
+		t.Fatal(err)
+	}
+	for range 50 {
+		if got := harness.MustQuery(t, replica, "GET", "k"); !got.Null {
+			t.Fatal("a forwarded write was executed during the pause")
+		}
+	}
+
+	master.MustDo(t, "CLIENT", "UNPAUSE")
+	if got, err := writer.Read(); string(got.Text) != "OK" {
+		t.Errorf("SET = %v, %v", got, err)
+	}
+}
+
+// P5, P8: a master that was replaced during a stall executes each pending command once, on the next
+// master, unless its client has given up. It then disconnects its clients.
+func TestStalledMasterForwardsPendingCommands(t *testing.T) {
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	old := c.WaitHealthy(harness.Timeout)
+	dial := func() *testkit.Client {
+		client := testkit.MustDial(t, c.Nodes[old].Addr())
+		client.MustDo(t, "PING")
+		return client
+	}
+	reader, writer, impatient := dial(), dial(), dial()
+
+	c.Nodes[old].Stop()
+	testkit.Eventually(t, harness.Timeout, "the other nodes accept writes", func() error {
+		_, err := harness.Query(c.Nodes[(old+1)%3], "MSET", "k", "new", "n", "10")
+		return err
+	})
+	if err := errors.Join(reader.Send("GET", "k"), writer.Send("INCR", "n"), impatient.Send("INCR", "n"), impatient.Close()); err != nil {
+		t.Fatal(err)
+	}
+	c.Nodes[old].Cont()
+
+	for client, want := range map[*testkit.Client]string{reader: "new", writer: "11"} {
+		got, err := client.Read()
+		if err = errors.Join(err, client.WaitClosed(harness.Timeout)); err != nil || string(got.Text) != want {
+			t.Errorf("got %v, %v; want %s and a disconnect", got, err, want)
+		}
+	}
+	if n := harness.DoOnMaster(t, c, "GET", "n").Int(); n != 11 {
+		t.Errorf("n = %d, want 11", n)
+	}
+}
+
 // P1, P5: forwarded commands are subject to the master's disk space checks. While space is low,
 // writes are rejected and reads are served, including in transactions.
 func TestForwardedWritesWithLowDisk(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: append(forwardFlags(),
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{
 		"--replica-priority", "0", // so that the master cannot hand over
-	)})
+	}})
 	lead := c.WaitHealthy(harness.Timeout)
 	r := testkit.MustDial(t, c.Nodes[(lead+1)%3].Addr())
 	r.MustDo(t, "SET", "kept", "value")
@@ -187,7 +254,7 @@ func TestForwardedWritesWithLowDisk(t *testing.T) {
 // master can change cluster settings.
 func TestForwardedConfigSet(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: forwardFlags()})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	lead := c.WaitHealthy(harness.Timeout)
 	r := testkit.MustDial(t, c.Nodes[(lead+1)%3].Addr())
 	r.MustDo(t, "CONFIG", "SET", "timeout", "77", "proto-max-bulk-len", "2097152")

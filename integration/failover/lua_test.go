@@ -13,7 +13,7 @@ import (
 // failover. Replicas run read-only scripts.
 func TestScriptsSurviveFailover(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "redis"}})
 	at := c.WaitHealthy(harness.Timeout)
 	m := testkit.MustDial(t, c.Nodes[at].Addr())
 	const take = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('incr', KEYS[2]) else return 0 end"

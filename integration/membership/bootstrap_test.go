@@ -101,7 +101,7 @@ func TestSingleNodeGrowsToThree(t *testing.T) {
 	for _, n := range c.Nodes {
 		for _, key := range []string{"early", "late"} {
 			testkit.Eventually(t, harness.Timeout, n.ID+" has "+key, func() error {
-				r, err := harness.Query(n, "GET", key)
+				r, err := harness.ReadLocal(n, "GET", key)
 				return errors.Join(err, testkit.Check(string(r.Text) == "v", "%s is %v", key, r))
 			})
 		}
@@ -238,9 +238,7 @@ func TestReplicaOfJoinsRunningNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitBootstrapped(t, &testkit.Cluster{Nodes: []*testkit.Node{first, second}})
-	if r := harness.MustQuery(t, second, "GET", "k"); string(r.Text) != "v" || !second.Running() {
-		t.Errorf("GET k = %v", r)
-	}
+	harness.WaitLocalValue(t, second, "k", "v")
 	expectError(redis.Port, "belongs to a cluster")
 	if r := harness.MustQuery(t, second, "REPLICAOF", "127.0.0.1", strconv.Itoa(first.Port)); !strings.Contains(r.String(), "Already connected") {
 		t.Errorf("repeated REPLICAOF = %v", r)

@@ -96,7 +96,7 @@ func TestRecoveryFromLostQuorum(t *testing.T) {
 	harness.WaitVoters(t, c.Nodes[0], fresh)
 	for _, n := range []*testkit.Node{c.Nodes[0], fresh} {
 		testkit.Eventually(t, harness.Timeout, "the key is present", func() error {
-			r, err := harness.Query(n, "GET", "k")
+			r, err := harness.ReadLocal(n, "GET", "k")
 			if err != nil {
 				return err
 			}

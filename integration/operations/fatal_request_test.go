@@ -286,7 +286,7 @@ func TestSkipIsRejectedOnceApplied(t *testing.T) {
 	// killed.
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "new", "2")
 	testkit.Eventually(t, harness.Timeout, "n3 replicates from the master", func() error {
-		got, err := harness.Query(c.Nodes[2], "GET", "new")
+		got, err := harness.ReadLocal(c.Nodes[2], "GET", "new")
 		return testkit.Check(err == nil && string(got.Text) == "2", "%s, %v", got, err)
 	})
 	harness.NewRetryClient(t, c).MustDo(t, "RAFT", "SNAPSHOT")
@@ -362,7 +362,7 @@ func TestRecoverFromSurvivorOfFatalRequest(t *testing.T) {
 	fresh.Start()
 	harness.WaitVoters(t, survivor, fresh)
 	testkit.Eventually(t, harness.Timeout, "the new node has the data", func() error {
-		r, err := harness.Query(fresh, "GET", crashKey)
+		r, err := harness.ReadLocal(fresh, "GET", crashKey)
 		return testkit.Check(err == nil && string(r.Text) == crashValue, "got %v, %v", r, err)
 	})
 }

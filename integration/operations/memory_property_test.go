@@ -147,7 +147,7 @@ func TestLongLogStaysWithinMemoryLimit(t *testing.T) {
 	c.WaitHealthy(attackTimeout)
 	for _, n := range c.Nodes {
 		testkit.Eventually(t, attackTimeout, n.ID+" applies the log", func() error {
-			_, err := harness.Query(n, "EVAL_RO", "assert(redis.call('exists', 'last') == 1)", "0")
+			_, err := harness.ReadLocal(n, "EVAL_RO", "assert(redis.call('exists', 'last') == 1)", "0")
 			return err
 		})
 		if peak := harness.PeakRSS(t, n.Pid()); peak > limit+limit/4 {

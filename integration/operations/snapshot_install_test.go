@@ -19,7 +19,7 @@ func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 	t.Parallel()
 	testkit.SkipIfShort(t)
 	const limit = 400 << 20
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{OnDisk: true, Args: []string{"--memory-limit", fmt.Sprint(limit)}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{OnDisk: true, Args: []string{"--memory-limit", fmt.Sprint(limit), "--replica-mode", "redis"}})
 	at := c.WaitHealthy(harness.Timeout)
 	leader, follower := c.Nodes[at], c.Nodes[(at+1)%3]
 	writer, value := testkit.MustDial(t, leader.Addr()), strings.Repeat("v", 256<<10)
@@ -38,7 +38,6 @@ func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 		r, err := harness.Query(follower, "DBSIZE")
 		return testkit.Check(err == nil && r.Int() == int64(keys+1), "%v, %v", r, err)
 	})
-	reader := testkit.MustDial(t, follower.Addr())
 	follower.Stop()
 
 	// Write more data than the log retains after a snapshot. DEL is accepted even though memory is
@@ -51,7 +50,7 @@ func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 	follower.Cont()
 	loading := 0
 	for start := testkit.Now(); ; testkit.Pause(t.Context(), time.Millisecond) {
-		r, err := reader.Do("MGET", "session", "0")
+		r, err := harness.Query(follower, "MGET", "session", "0")
 		if err != nil && strings.HasPrefix(err.Error(), "LOADING") {
 			loading++
 		} else if err != nil || string(r.Elems[0].Text) != "ada" {

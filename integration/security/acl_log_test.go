@@ -59,7 +59,7 @@ func aclLog(t *testing.T, c *testkit.Client) (entries, clients []string) {
 // master, even if a replica forwarded the script.
 func TestDenialsInScriptsAreLogged(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	redis := testkit.StartRedis(t)
 	reference := testkit.MustDial(t, redis.Addr())
 	denyInScripts(t, reference, redis.Addr())

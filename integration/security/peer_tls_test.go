@@ -72,6 +72,7 @@ func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) 
 	n := c.NewNode(append([]string{
 		"--node-id", member.ID, "--dir", member.DataDir, "--port", strconv.Itoa(member.Port),
 		"--sentinel-port", strconv.Itoa(member.SentinelPort), "--raft-port", strconv.Itoa(member.RaftPort),
+		"--replica-mode", "redis", // lets the test read the impostor's own state
 	}, s.flags...)...)
 	before := master.LogLines(s.logged...)
 	n.Start()
@@ -108,7 +109,5 @@ func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) 
 	master.Start()
 	member.Start()
 	c.WaitHealthy(harness.Timeout)
-	if got := string(harness.MustQuery(t, member, "GET", "later").Text); got != value {
-		t.Errorf("restored member has %q", got)
-	}
+	harness.WaitLocalValue(t, member, "later", value)
 }

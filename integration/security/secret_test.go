@@ -85,9 +85,7 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 		}
 		return errors.Join(errs...)
 	})
-	if got := string(harness.MustQuery(t, out, "GET", "k").Text); got != "v" {
-		t.Errorf("k = %q on the rejoined node", got)
-	}
+	harness.WaitLocalValue(t, out, "k", "v")
 	for _, n := range c.Nodes {
 		if n.LogContains("-password") {
 			t.Errorf("log of %s contains a password", n.ID)
@@ -99,7 +97,7 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 // replica. No write is lost, no command fails and the master does not change.
 func TestSecretRotationUnderLoad(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	at := c.WaitHealthy(harness.Timeout)
 	master := c.Nodes[at]
 	var groups []*workload.Writers

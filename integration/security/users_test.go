@@ -53,7 +53,7 @@ func (i *persistentClient) run(ctx context.Context) {
 // node.
 func TestRevokedPermissionAppliesImmediately(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := testkit.StartCluster(t, testkit.ClusterOptions{})
 	c.WaitHealthy(harness.Timeout)
 	admin := harness.NewRetryClient(t, c)
 	admin.MustDo(t, "ACL", "SETUSER", "app", "on", ">secret", "~s:*", "+@all")

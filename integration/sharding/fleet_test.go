@@ -313,7 +313,7 @@ func (s *shard) checkNoHiddenKeys() {
 	visible := int64(len(s.do("KEYS *").Elems))
 	for _, n := range s.Nodes {
 		eventually(s.t, "hidden keys are removed", func() error {
-			r, err := harness.Query(n, "DBSIZE")
+			r, err := harness.ReadLocal(n, "DBSIZE")
 			return testkit.Check(err == nil && r.Int() == visible, "%s has %s keys (%v), want %d", n.Addr(), r, err, visible)
 		})
 	}

@@ -174,7 +174,7 @@ func (s *site) waitReply(line, want string) {
 func (s *site) expectFenced() {
 	s.t.Helper()
 	s.expect("SET rejected v", "READONLY")
-	s.expect("GET session", "MASTERDOWN")
+	s.expect("GET session", "LOADING This cluster is fenced")
 }
 
 // field returns a field of STANDBY STATUS, or "" if it is missing.

@@ -12,7 +12,7 @@ import (
 // Denials that are decided only when a command executes appear in the ACL LOG of the client's node.
 func TestLateDenialsAreLogged(t *testing.T) {
 	t.Parallel()
-	all := trio(t, nil, "replica-mode", "forward")
+	all := trio(t, nil)
 	master := waitMaster(t, all...)
 	master.dial().MustDo(t, strings.Fields("SESSION POLICY SET web PREFIX sess: OWNER @json/0 TOMBSTONE 60")...)
 	for _, m := range []*member{master, others(all, master)[0]} {

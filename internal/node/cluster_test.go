@@ -81,7 +81,7 @@ func equalDigests(t testing.TB, all []*member) {
 // rejoins as a replica with the same state.
 func TestFailover(t *testing.T) {
 	t.Parallel()
-	all := trio(t, nil)
+	all := trio(t, nil, "replica-mode", "redis")
 	master := waitMaster(t, all...)
 	rest := others(all, master)
 	events := testkit.MustDial(t, rest[0].sentinel())
@@ -229,7 +229,7 @@ func checkNoQuorum(t *testing.T, m *member) {
 	}
 	if r, err := m.do("SET", "kept", "lost"); err == nil {
 		t.Errorf("without quorum SET returned %v", r)
-	} else if !strings.HasPrefix(err.Error(), "READONLY ") {
+	} else if !strings.HasPrefix(err.Error(), "LOADING This node cannot reach a master") {
 		t.Errorf("without quorum SET returned %v", err)
 	}
 	if err := m.node.status.VerifyMaster(t.Context()); err == nil {
@@ -246,7 +246,7 @@ func checkNoQuorum(t *testing.T, m *member) {
 // Cluster-wide settings that are changed on the master reach every node without causing a warning.
 func TestReplicatedSettings(t *testing.T) {
 	t.Parallel()
-	all := trio(t, nil)
+	all := trio(t, nil, "replica-mode", "redis")
 	master := waitMaster(t, all...)
 	if _, err := others(all, master)[0].do("CONFIG", "SET", "proto-max-bulk-len", "2mb"); err == nil {
 		t.Error("a replica changed a cluster-wide setting")

@@ -22,7 +22,7 @@ func slotsOf(t testing.TB, c *testkit.Client) (ports []int64) {
 }
 
 // P8: a Redis Cluster client is redirected to the master's cluster-client-port, and the data port
-// is unaffected. A replica in forward mode does not redirect.
+// is unaffected. After READONLY, a replica serves reads that reflect all earlier writes.
 func TestClusterClientsAreRedirectedToClusterPort(t *testing.T) {
 	t.Parallel()
 	first := testkit.Ports(t)
@@ -39,7 +39,7 @@ func TestClusterClientsAreRedirectedToClusterPort(t *testing.T) {
 		if _, err := c.Do("SET", "foo", "1"); err == nil || err.Error() != moved {
 			t.Errorf("%s returned %v, want %s", m.cfg.NodeID, err, moved)
 		}
-		if _, err := m.do("SET", "foo", "1"); err == nil || !strings.HasPrefix(err.Error(), "READONLY ") {
+		if _, err := m.do("SET", "foo", "1"); err != nil {
 			t.Errorf("the data port of %s returned %v", m.cfg.NodeID, err)
 		}
 		if ports := slotsOf(t, c); len(ports) != 3 || ports[0] != int64(master.cfg.ClusterClientPort) {
@@ -49,11 +49,7 @@ func TestClusterClientsAreRedirectedToClusterPort(t *testing.T) {
 		if info["master_port"] != strconv.Itoa(master.cfg.ClusterClientPort) || info["tcp_port"] != strconv.Itoa(m.cfg.ClusterClientPort) {
 			t.Errorf("%s shows other ports: %v", m.cfg.NodeID, info)
 		}
-		m.dial().MustDo(t, "CONFIG", "SET", "replica-mode", "forward")
-		testkit.Eventually(t, soon, "the replica forwards", func() error {
-			_, err := c.Do("SET", "foo", "1")
-			return err
-		})
+		c.MustDo(t, "READONLY")
 		if got := c.MustDo(t, "GET", "foo"); string(got.Text) != "1" {
 			t.Errorf("%s returned %v", m.cfg.NodeID, got)
 		}

@@ -46,7 +46,7 @@ func TestStoppingMasterHandsOver(t *testing.T) {
 // abort. A second handover can make it master again.
 func TestFailoverToSpecificNode(t *testing.T) {
 	t.Parallel()
-	all := trio(t, nil)
+	all := trio(t, nil, "replica-mode", "redis")
 	old := waitMaster(t, all...)
 	to := others(all, old)[0]
 	if _, err := old.do("FAILOVER", "TO", "127.0.0.1", itoa(to.cfg.Port)); err != nil {

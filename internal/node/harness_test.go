@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/leak"
+	"github.com/holdfast/holdfast/store"
 )
 
 // soon is a generous timeout for operations that normally take milliseconds on an idle machine.
@@ -226,8 +227,13 @@ func (m *member) role() (string, error) {
 func (m *member) waitValue(key, want string) {
 	m.tb.Helper()
 	testkit.Eventually(m.tb, soon, key+" reaches "+m.cfg.NodeID, func() error {
-		r, err := m.do("GET", key)
-		return errors.Join(err, testkit.Check(string(r.Text) == want, "got %v", r))
+		var got string
+		m.node.fsm.View(0, func(r *store.Reader) {
+			if e := r.Peek([]byte(key)); e != nil {
+				got = string(e.Value().Bytes())
+			}
+		})
+		return testkit.Check(got == want, "got %q", got)
 	})
 }
 

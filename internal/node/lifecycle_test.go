@@ -81,8 +81,8 @@ func partial(replies, depth int) string {
 	return itoa(replies) + " of " + itoa(depth) + " replies"
 }
 
-// If a master steps down without a term change, for example because its disk stalls, it disconnects
-// its clients. It resumes serving once it has committed an entry.
+// If a master steps down without a term change, for example because its disk stalls, its clients
+// wait. It resumes serving them once it has committed an entry.
 func TestMasterReturnsInTheSameTerm(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -93,14 +93,7 @@ func TestMasterReturnsInTheSameTerm(t *testing.T) {
 	if _, err := m.node.roles.Report(mastership.Observed{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := idle.WaitClosed(soon); err != nil {
-		t.Error(err)
-	}
-	// Retry, because the node closes client connections before its role changes.
-	testkit.Eventually(t, soon, "writes succeed", func() error {
-		_, err := m.do("SET", "k", "v")
-		return err
-	})
+	idle.MustDo(t, "SET", "k", "v")
 	if got := m.info()["raft_term"]; got != term {
 		t.Errorf("term changed from %s to %s", term, got)
 	}

@@ -94,7 +94,7 @@ func TestWithoutAMasterNothingIsPublished(t *testing.T) {
 	}
 	testkit.Eventually(t, soon, "PUBLISH is rejected", func() error {
 		r, err := left.do("PUBLISH", "c", "x")
-		return testkit.Check(err != nil && strings.HasPrefix(err.Error(), "READONLY"), "got %v, %v", r, err)
+		return testkit.Check(err != nil && strings.HasPrefix(err.Error(), "LOADING"), "got %v, %v", r, err)
 	})
 }
 
@@ -169,7 +169,7 @@ func TestNewAndMissingKeysArePublished(t *testing.T) {
 // A read-only replica also forwards PUBLISH inside pipelines and transactions.
 func TestReplicasForwardPublishInPipelines(t *testing.T) {
 	t.Parallel()
-	all := trio(t, nil)
+	all := trio(t, nil, "replica-mode", "redis")
 	master := waitMaster(t, all...)
 	master.dial().MustDo(t, "SET", "k", "v")
 	replica := others(all, master)[0]
@@ -217,7 +217,7 @@ func (m *member) waitScriptCounts(channel, want string) {
 // counting it once the client or its node is gone. All nodes compute the same count (P6).
 func TestScriptsCountSubscribersOnAllNodes(t *testing.T) {
 	t.Parallel()
-	all := trio(t, nil)
+	all := trio(t, nil, "replica-mode", "redis")
 	master := waitMaster(t, all...)
 	replicas, long := others(all, master), strings.Repeat("c", 100_000)
 	var subs []*testkit.Client

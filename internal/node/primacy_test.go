@@ -65,16 +65,14 @@ func replyText(tb testing.TB, c *testkit.Client, lines ...string) string {
 // P1: A cluster whose keys are incomplete or stale serves them by no route.
 func TestUnreadableClusterServesNoKeys(t *testing.T) {
 	t.Parallel()
-	forward := []string{"replica-mode", "forward"}
-	all := trio(t, map[string][]string{"n1": forward, "n2": forward})
+	all := trio(t, map[string][]string{"n3": {"replica-mode", "redis"}})
 	waitMaster(t, all...).dial().MustDo(t, "SET", "k", "secret")
 	for _, c := range []struct {
 		phase primacy.Phase
 		want  string
-	}{{primacy.Fenced, "MASTERDOWN"}, {primacy.Syncing, "LOADING"}, {primacy.Following, "secret"}} {
+	}{{primacy.Fenced, "is fenced"}, {primacy.Syncing, "LOADING"}, {primacy.Following, "secret"}} {
 		setPhase(t, all, c.phase)
 		for _, m := range all {
-			conn := m.dial()
 			for _, pipeline := range [][]string{
 				{"GET k"},
 				{"PUBLISH c m", "GET k"},
@@ -84,11 +82,11 @@ func TestUnreadableClusterServesNoKeys(t *testing.T) {
 				{"EVAL_RO return(redis.call('GET','k')) 0"},
 				{"CLIENT TRACKING ON", "GET k"},
 			} {
-				if got := replyText(t, conn, pipeline...); !strings.Contains(got, c.want) {
+				if got := replyText(t, m.dial(), pipeline...); !strings.Contains(got, c.want) {
 					t.Errorf("%v, %s: %q = %s, want %s", c.phase, m.cfg.NodeID, pipeline, got, c.want)
 				}
 			}
-			conn.MustDo(t, "FUNCTION", "LIST")
+			m.dial().MustDo(t, "FUNCTION", "LIST")
 		}
 	}
 }
@@ -198,7 +196,7 @@ func TestFenceDisconnectsOnlyApplications(t *testing.T) {
 		}
 		applications = nil
 	}
-	if got := replyText(t, testkit.MustDial(t, testkit.Loopback(clusterPort)), "CLUSTER GETKEYSINSLOT 0 1"); !strings.Contains(got, "MASTERDOWN") {
+	if got := replyText(t, testkit.MustDial(t, testkit.Loopback(clusterPort)), "CLUSTER GETKEYSINSLOT 0 1"); !strings.Contains(got, "LOADING This cluster is fenced") {
 		t.Errorf("CLUSTER GETKEYSINSLOT = %s", got)
 	}
 }
@@ -241,7 +239,7 @@ func TestFencedClusterFeedsReplicas(t *testing.T) {
 	if info := m.info(); info["redis_replicas"] != "2" || info["sync_full"] != "2" || info["sync_partial_ok"] != "0" {
 		t.Errorf("want two replicas that never reconnected, got %v", info)
 	}
-	if got := replyText(t, m.dial(), "KEYS k"); !strings.Contains(got, "MASTERDOWN") {
+	if got := replyText(t, m.dial(), "KEYS k"); !strings.Contains(got, "LOADING This cluster is fenced") {
 		t.Errorf("KEYS = %s", got)
 	}
 }

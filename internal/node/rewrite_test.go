@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -23,20 +24,20 @@ func TestRewrittenConfigPreservesUsers(t *testing.T) {
 		m.start()
 		return m
 	}
-	login := func(m *member, args ...string) *testkit.Client {
-		c := testkit.MustDial(t, m.data())
+	login := func(m *member, args ...string) (c *testkit.Client) {
 		testkit.Eventually(t, soon, "a login", func() error {
+			c = testkit.MustDial(t, m.data())
 			_, err := c.Do(append([]string{"AUTH"}, args...)...)
+			if err == nil && m.node.roles.Role().Loading {
+				err = resp.ErrLoading
+			}
 			return err
 		})
 		return c
 	}
 	m := started()
 	c := login(m, "first")
-	testkit.Eventually(t, soon, "a new user", func() error {
-		_, err := c.Do("ACL", "SETUSER", "app", "on", ">s3cret", "~a*", "+get")
-		return err
-	})
+	c.MustDo(t, "ACL", "SETUSER", "app", "on", ">s3cret", "~a*", "+get")
 	c.MustDo(t, "CONFIG", "SET", "requirepass", "s3cond", "timeout", "0")
 	c.MustDo(t, "CONFIG", "REWRITE")
 	secret := m.node.raft.Secret()

@@ -13,7 +13,7 @@ import (
 // the client disconnected, so no element is lost. Waiters whose clients are still connected remain.
 func TestOrphanedWaitersAreRemoved(t *testing.T) {
 	t.Parallel()
-	all := trio(t, nil, "replica-mode", "forward")
+	all := trio(t, nil)
 	master := waitMaster(t, all...)
 	var left []store.WaitID
 	for _, m := range all { // the master and the forwarding replicas

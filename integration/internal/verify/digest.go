@@ -27,8 +27,6 @@ func (digestWorkload) Run(ctx context.Context, e *Env) {
 		e.Event(e.Name, fmt.Sprintf("%.40q -> %c", command, max(r.Type, ' ')))
 		if r.Outcome == testkit.Done {
 			e.Count("digest: commands executed")
-		} else if strings.HasPrefix(string(r.Text), "READONLY") {
-			master.close()
 		}
 	}
 }

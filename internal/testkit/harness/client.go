@@ -55,6 +55,30 @@ func Query(n *testkit.Node, args ...string) (testkit.Reply, error) {
 	return client.Do(args...)
 }
 
+// ReadLocal is like Query for a read that must come from n's own state. A replica does not forward
+// the reads of a NO-TOUCH client, but serves them itself once it has caught up with the master.
+func ReadLocal(n *testkit.Node, args ...string) (testkit.Reply, error) {
+	client, err := testkit.Dial(n.Addr(), 5*time.Second)
+	if err != nil {
+		return testkit.Reply{}, err
+	}
+	defer client.Close()
+
+	if _, err := client.Do("CLIENT", "NO-TOUCH", "ON"); err != nil {
+		return testkit.Reply{}, err
+	}
+	return client.Do(args...)
+}
+
+// WaitLocalValue waits until n's own state has the given value for key.
+func WaitLocalValue(t testing.TB, n *testkit.Node, key, want string) {
+	t.Helper()
+	testkit.Eventually(t, Timeout, n.ID+" has the key "+key, func() error {
+		got, err := ReadLocal(n, "GET", key)
+		return errors.Join(err, testkit.Check(string(got.Text) == want, "got %v, want %q", got, want))
+	})
+}
+
 // MustQuery retries Query until it succeeds, and fails the test after Timeout.
 func MustQuery(t testing.TB, n *testkit.Node, args ...string) testkit.Reply {
 	t.Helper()

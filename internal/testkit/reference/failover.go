@@ -18,8 +18,7 @@ var Failover = []FailoverDifference{
 			"Closing the connections would only interrupt reads, subscriptions and forwarded commands.",
 	},
 	{
-		Redis: `^order: the old master .* after `, Holdfast: `^order: the old master .* before `,
-		What: "In a planned failover, the old master closes its connections before `+switch-master`, not about 10 s later.",
+		What: "In a planned failover, the old master forwards commands and closes its connections within about a second of `+switch-master`, not 10 s. It disconnects go-redis and blocked clients before the event.",
 		Why:  "Redis acknowledges writes in that interval and then discards them.",
 	},
 	{
@@ -38,15 +37,23 @@ var Failover = []FailoverDifference{
 		Why:      "Some libraries subscribe to these names by mistake.",
 	},
 	{
+		Holdfast: `^event: \+reset-master master mymaster OLD$`,
+		What:     "A subscriber receives `+reset-master` when it subscribes, and when the same master returns after a period without one.",
+		Why:      "The master can change while all subscribers are disconnected, and Lettuce queries again only after an event.",
+	},
+	{
 		What: "After a failover, every node publishes all the events that the leading Sentinel would have published. No node publishes `+config-update-from`.",
 		Why:  "The events are derived from the log, so a client can use the new master as soon as it receives any of them.",
 	},
 	{
-		What: "Before it closes a connection, a running node answers the commands in flight and gives an open transaction up to `handover-hold` to finish.",
+		Redis: `^old master, blocked in WAIT: closed$`, Holdfast: `^old master, blocked in WAIT: :\d, closed$`,
+		What: "Before it closes a connection, a running node answers the commands in flight, including WAIT, and gives an open transaction up to `handover-hold` to finish.",
 		Why:  "No command may fail or run twice in a planned failover.",
 	},
 	{
-		What: "With `replica-mode forward`, the promoted replica closes only the connections that have learned its role from ROLE, INFO or HELLO.",
-		Why:  "The other clients already use the node as a master.",
+		Redis:    `^promoted replica, (idle|subscribed|blocked in XREAD|watching|in MULTI): closed$|^order: the promoted `,
+		Holdfast: `^promoted replica, .*: [+*][^,]*$`,
+		What:     "Unless `replica-mode` is `redis`, the promoted replica closes only the connections that have learned its role from ROLE, INFO or HELLO.",
+		Why:      "The other clients already use the node as a master.",
 	},
 }
