@@ -184,7 +184,10 @@ func TestForwardedWritesArePaused(t *testing.T) {
 // master, unless its client has given up. It then disconnects its clients.
 func TestStalledMasterForwardsPendingCommands(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	clusterPort := testkit.Ports(t)
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{NodeArgs: func(i int) []string {
+		return []string{"--cluster-client-port", fmt.Sprint(clusterPort + i)}
+	}})
 	old := c.WaitHealthy(harness.Timeout)
 	dial := func() *testkit.Client {
 		client := testkit.MustDial(t, c.Nodes[old].Addr())
@@ -192,6 +195,7 @@ func TestStalledMasterForwardsPendingCommands(t *testing.T) {
 		return client
 	}
 	reader, writer, impatient := dial(), dial(), dial()
+	ofCluster := testkit.MustDial(t, testkit.Loopback(clusterPort+old))
 
 	c.Nodes[old].Stop()
 	testkit.Eventually(t, harness.Timeout, "the other nodes accept writes", func() error {
@@ -201,8 +205,14 @@ func TestStalledMasterForwardsPendingCommands(t *testing.T) {
 	if err := errors.Join(reader.Send("GET", "k"), writer.Send("INCR", "n"), impatient.Send("INCR", "n"), impatient.Close()); err != nil {
 		t.Fatal(err)
 	}
+	if err := ofCluster.Send("SET", "other", "v"); err != nil {
+		t.Fatal(err)
+	}
 	c.Nodes[old].Cont()
 
+	if got, err := ofCluster.Read(); string(got.Text) != "OK" && !strings.HasPrefix(string(got.Text), "MOVED ") {
+		t.Errorf("a Redis Cluster client got %v, %v; want OK or MOVED", got, err)
+	}
 	for client, want := range map[*testkit.Client]string{reader: "new", writer: "11"} {
 		got, err := client.Read()
 		if err = errors.Join(err, client.WaitClosed(harness.Timeout)); err != nil || string(got.Text) != want {

@@ -2,12 +2,15 @@ package discovery
 
 import (
 	"cmp"
+	"context"
 	"net"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store/slotmap"
 )
@@ -44,9 +47,27 @@ func (s *ClusterSource) Topology() *clusterapi.Topology {
 // block, and the master may have been deposed.
 func (s *ClusterSource) Local(confirm bool) clusterapi.View {
 	if confirm {
-		return s.describe(new(s.Source.confirmedView()))
+		return s.describe(new(s.awaitMaster()))
 	}
 	return s.describe(new(s.Source.cfg.Raft.View()))
+}
+
+// awaitMaster returns the confirmed view. Unlike a Sentinel query, it also waits while a node that
+// has just started or resumed from a stall finds its peers, because Jedis and Lettuce do not try
+// another node after CLUSTERDOWN.
+func (s *ClusterSource) awaitMaster() raftnode.View {
+	const pollInterval = 10 * time.Millisecond
+	src := s.Source
+
+	until := clock.Mono() + src.maxWait()
+	for {
+		v, state := src.confirmedView(), src.cfg.State()
+		outage := state.MasterlessSince != 0 && src.cfg.Clock.Boot()-state.MasterlessSince > src.maxWait()
+		if v.Leader != "" || state.Isolated || outage || clock.Mono() >= until {
+			return v
+		}
+		clock.Sleep(context.Background(), pollInterval)
+	}
 }
 
 func (s *ClusterSource) describe(v *raftnode.View) clusterapi.View {
