@@ -220,8 +220,8 @@ func TestStepDownCompletesEverythingImmediately(t *testing.T) {
 	wantOutcomes(t, r.submit(set("d", "1")), ok)
 }
 
-// P5, P8: after a step-down, the next leader's log decides the requests in flight. They are in doubt
-// only if this node does not see that log.
+// P5, P8: after a step-down, the next leader's log decides the requests in flight. They are in
+// doubt only if this node does not see that log.
 func TestNextLeaderResolvesRequestsInFlight(t *testing.T) {
 	for name, k := range map[string]struct {
 		next func(r *rig)

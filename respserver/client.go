@@ -164,8 +164,9 @@ func (c *client) runPipelines() (parked bool) {
 	}
 }
 
-// loadRole updates the role in which the node serves this connection. Once the node has served it as
-// master, its commands are forwarded regardless of replica-mode, so that it never reads stale data.
+// loadRole updates the role in which the node serves this connection. Once the node has served it
+// as master, its commands are forwarded regardless of replica-mode, so that it never reads stale
+// data.
 func (c *client) loadRole() {
 	if c.srv.cfg.Roles == nil {
 		return

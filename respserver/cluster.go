@@ -43,8 +43,8 @@ func checkSlot(c *client, e *entry, args [][]byte) error {
 	return err
 }
 
-// redirects reports whether the node sends a Redis Cluster client to the master. Forwarding would be
-// correct too, but most libraries would then never learn that the master has changed.
+// redirects reports whether the node sends a Redis Cluster client to the master. Forwarding would
+// be correct too, but most libraries would then never learn that the master has changed.
 func (c *client) redirects() bool { return !c.state.role.Master && !c.state.role.HandingOver }
 
 // checkClusterRules rejects commands that Redis Cluster forbids, such as those that access keys by

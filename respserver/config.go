@@ -102,8 +102,8 @@ type Config struct {
 	// before its connection is closed. It is a backstop, and should exceed the timeouts of those
 	// operations.
 	CommandTimeout time.Duration
-	// LoadingWait is how long a pipeline waits for a forwarding node to catch up before its commands
-	// are rejected with LOADING.
+	// LoadingWait is how long a pipeline waits for a forwarding node to catch up before its
+	// commands are rejected with LOADING.
 	LoadingWait time.Duration
 	// Timeouts is the clock for CommandTimeout and other log-related timeouts. Nil means real time.
 	Timeouts *clock.Pausable
@@ -133,8 +133,8 @@ type Config struct {
 // by pattern. Other subscribers do not receive them.
 type Greeting struct {
 	Channel string
-	// Payloads returns one payload per message. It is called once the subscription is in effect, and
-	// must not block. tls is true for a TLS client.
+	// Payloads returns one payload per message. It is called once the subscription is in effect,
+	// and must not block. tls is true for a TLS client.
 	Payloads func(tls bool) []string
 }
 

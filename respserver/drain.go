@@ -23,8 +23,9 @@ const drainPolls = 4
 // returns when none is left or ctx is canceled. seen is an earlier result of IdleTimes, or nil.
 //
 // go-redis closes its connections as soon as it learns of a new master, even those in use, and does
-// not retry the transactions that this interrupts. It is the only library that needs this treatment,
-// which would make Jedis fail commands. Holdfast's own links to other clusters leave early too.
+// not retry the transactions that this interrupts. It is the only library that needs this
+// treatment, which would make Jedis fail commands. Holdfast's own links to other clusters leave
+// early too.
 func (s *Server) DrainEagerClients(ctx context.Context, quiet time.Duration, seen IdleTimes) {
 	s.awaitClosed(ctx, quiet, seen, func(c *client) bool {
 		eager := strings.HasPrefix(c.info.attrs().libName, "go-redis") || c.info.survivesFence()

@@ -179,8 +179,8 @@ func TestOnlyEagerClientsLeaveBeforeAnnouncement(t *testing.T) {
 	}
 }
 
-// P2, P8: a former master forwards the commands of its clients until it has drained them, even if it
-// serves new clients from its own state.
+// P2, P8: a former master forwards the commands of its clients until it has drained them, even if
+// it serves new clients from its own state.
 func TestFormerMasterForwardsUntilDrained(t *testing.T) {
 	t.Parallel()
 	r := start(t)

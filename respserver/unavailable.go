@@ -17,8 +17,8 @@ import (
 const loadingPollInterval = 10 * time.Millisecond
 
 // awaitLoaded delays a data command while a forwarding node is catching up. Clients that reconnect
-// to a restarted node would otherwise fail the commands that they queued while it was down. The node
-// cannot forward yet, because it may have authenticated the client with an outdated password.
+// to a restarted node would otherwise fail the commands that they queued while it was down. The
+// node cannot forward yet, because it may have authenticated the client with an outdated password.
 func (c *client) awaitLoaded(e *entry) {
 	role := &c.state.role
 	if !role.Loading || !c.sess.authorized || c.cluster || e.spec.Do.Route == command.RouteLocal {
@@ -77,8 +77,8 @@ func isInDoubt(reply resp.Value) bool {
 var errUnanswered = errors.New("a command is in doubt")
 
 // endInDoubt sends the replies that precede step s, whose outcome is unknown, and closes the
-// connection. An application gets no reply to s, as when a Redis server crashes, because that is the
-// only unknown outcome that libraries are prepared for. An operator gets the error.
+// connection. An application gets no reply to s, as when a Redis server crashes, because that is
+// the only unknown outcome that libraries are prepared for. An operator gets the error.
 func (c *client) endInDoubt(s *step, reply resp.Value) {
 	if s.call.Spec.Has(command.FlagAdmin) {
 		c.replies.write(reply, s.muted)

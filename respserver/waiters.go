@@ -24,7 +24,8 @@ func (c *client) runIfBlocking(s *step) bool {
 	case c.srv.cfg.Waiters == nil:
 	case s.kind == stepRead:
 		s.read = &blocking.Read{Wait: wait}
-	// The element reaches the client through this node's log, so it would be lost if the log is stuck.
+	// The element reaches the client through this node's log, so it would be lost if the log is
+	// stuck.
 	case c.state.role.Forward && !c.state.awaitReadBarrier():
 		c.reject(s.call.entry, resp.ErrNoMaster, s.muted)
 		return true
@@ -83,7 +84,8 @@ func (c *client) sleep(x *blocking.Waiter, timeout time.Duration) (e blocking.Re
 	defer c.replies.mu.Lock()
 	until, isRead := now()+timeout, x.ID == store.WaitID{}
 	c.lc.sleep(timeout, func() bool {
-		// If the role changed before the client blocked, CloseWaiting or the drain may have spared it.
+		// If the role changed before the client blocked, CloseWaiting or the drain may have spared
+		// it.
 		if c.state.role.ActsAsMaster() && c.srv.cfg.Roles.Role().Isolated || c.cluster && !isRead && c.missedDemotion() {
 			c.lc.unblock(wakeClosing)
 		}

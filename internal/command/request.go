@@ -84,8 +84,8 @@ type Batch struct {
 	Abandoned func() bool
 	// Origin is the ID of the local connection that submitted the batch, or 0 if there is none.
 	Origin int64
-	// Resubmitted is set if the local Proposer has rejected the requests, so that they must wait for
-	// the next master.
+	// Resubmitted is set if the local Proposer has rejected the requests, so that they must wait
+	// for the next master.
 	Resubmitted bool
 	// ExpectsMaster is set if the client considers this node the master. When such a client learns
 	// of another master, it may disconnect and send the same commands there.

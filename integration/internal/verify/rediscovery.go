@@ -138,7 +138,8 @@ func (e *Env) watchMaster(ctx context.Context, n Node, changed chan struct{}) {
 	})
 }
 
-// askForMaster returns the master's address according to the first of the nodes that knows it, or "".
+// askForMaster returns the master's address according to the first of the nodes that knows it, or
+// "".
 func (e *Env) askForMaster(nodes ...Node) string {
 	for _, n := range nodes {
 		reply, err := e.Query(n.Sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", e.MasterName)

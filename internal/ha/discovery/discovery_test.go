@@ -420,8 +420,8 @@ func viewWithMaster(leader string, term uint64) raftnode.View {
 	return raftnode.View{Self: "n1", Term: term, Quorum: true, Ready: true, Leader: leader, Voters: []string{"n1", "n2", "n3"}}
 }
 
-// P8: a subscriber that looked for the master while there was none receives an event afterward, even
-// if the master has not changed.
+// P8: a subscriber that looked for the master while there was none receives an event afterward,
+// even if the master has not changed.
 func TestResetFollowsPeriodWithoutMaster(t *testing.T) {
 	l := subscribe(t, newFixture(t))
 	l.after(viewWithMaster("n2", 5))

@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	// IdleThreshold is how long a client must be idle before it is disconnected, if other clients are
-	// waiting for that.
+	// IdleThreshold is how long a client must be idle before it is disconnected, if other clients
+	// are waiting for that.
 	IdleThreshold = 20 * time.Millisecond
 	// PublishDelay is the time between the first reply that reports a new master and the
-	// corresponding Sentinel event. A client that both queries and subscribes must receive the reply
-	// first, because ioredis with failoverDetector hangs forever if the event arrives during its
-	// query. ioredis sends that query 50 ms after a disconnect.
+	// corresponding Sentinel event. A client that both queries and subscribes must receive the
+	// reply first, because ioredis with failoverDetector hangs forever if the event arrives during
+	// its query. ioredis sends that query 50 ms after a disconnect.
 	PublishDelay = 100 * time.Millisecond
 	// reactionTime is how long a library may take to close its connections after that event.
 	reactionTime = 100 * time.Millisecond

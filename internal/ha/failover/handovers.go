@@ -30,11 +30,13 @@ const (
 	// sentinelGrace is how long the Sentinel port stays open after the drain at shutdown. It is
 	// needed because clients query that port first after they are disconnected.
 	sentinelGrace = 100 * time.Millisecond
-	// departureGrace is how long a former master waits for its clients to follow the Sentinel events
-	// before it starts disconnecting them. Jedis fails a command for each connection closed earlier.
+	// departureGrace is how long a former master waits for its clients to follow the Sentinel
+	// events before it starts disconnecting them. Jedis fails a command for each connection closed
+	// earlier.
 	departureGrace = 500 * time.Millisecond
-	// drainIdleThreshold is how long those clients must then be idle. It is generous because closing
-	// an idle connection can race with a command, whereas closing it together with a reply cannot.
+	// drainIdleThreshold is how long those clients must then be idle. It is generous because
+	// closing an idle connection can race with a command, whereas closing it together with a reply
+	// cannot.
 	drainIdleThreshold = 200 * time.Millisecond
 	pollInterval       = 2 * time.Millisecond
 )

@@ -22,15 +22,16 @@ type delivery struct {
 	wait  time.Duration // most recent backoff
 	conn  *Conn
 	part  *Part // nil if nothing is in flight
-	// awaitsApply is set if this node must apply the batch before replying, because the batch changes
-	// shared state, such as ACL users, or invalidates the client's cache.
+	// awaitsApply is set if this node must apply the batch before replying, because the batch
+	// changes shared state, such as ACL users, or invalidates the client's cache.
 	awaitsApply bool
 }
 
 // mayBeAbandoned reports whether a half-closed connection means that the client is gone. That is
 // assumed if the client has waited longer than lateAfter or may have moved to a new master, and for
-// a blocking command, which must not pop an element for a disconnected client. Otherwise, the client
-// may be one of those that half-close after sending their commands and still read the replies.
+// a blocking command, which must not pop an element for a disconnected client. Otherwise, the
+// client may be one of those that half-close after sending their commands and still read the
+// replies.
 func (d *delivery) mayBeAbandoned() bool {
 	return d.batch.ExpectsMaster || d.batch.Requests[0].MayWait() || clock.Mono() > d.since+lateAfter
 }
@@ -98,8 +99,8 @@ func (d *delivery) backoff() {
 	clock.Sleep(d.relay.ctx, d.wait)
 }
 
-// send makes one attempt to pass the remaining requests to the master. It sets d.part if they are in
-// flight to a peer.
+// send makes one attempt to pass the remaining requests to the master. It sets d.part if they are
+// in flight to a peer.
 func (d *delivery) send() {
 	r := d.relay
 	ctx, cancel := context.WithTimeout(r.ctx, max(0, d.until-clock.Mono()))

@@ -46,8 +46,8 @@ func NewExecutor(cfg ExecutorConfig) *Executor { return &Executor{cfg} }
 // individually, as they are for local clients.
 func (e *Executor) Submit(b *command.Batch) {
 	if e.cfg.Paused(slices.ContainsFunc(b.Requests, isLogged)) {
-		// The sender retries as it does during an election. Holding the batch here instead would leave
-		// it in doubt once the sender's timeout expires.
+		// The sender retries as it does during an election. Holding the batch here instead would
+		// leave it in doubt once the sender's timeout expires.
 		b.Start()
 		for i := range len(b.Requests) {
 			b.Complete(i, command.Rejected, resp.Err(resp.ErrReadOnly))
@@ -151,9 +151,11 @@ type reader struct {
 // full, and it delays all other clients of their connection, whereas a local reply is streamed.
 const maxReadBytes = 128 << 10
 
-// charge counts a reply. It returns the error with which to reject the read if the reply does not fit.
+// charge counts a reply. It returns the error with which to reject the read if the reply does not
+// fit.
 func (e *reader) charge(reply resp.Value) error {
-	// Below level 2, the sender may run release 0.1.0, which would pass ErrReadLocally to its client.
+	// Below level 2, the sender may run release 0.1.0, which would pass ErrReadLocally to its
+	// client.
 	if e.cfg.FSM.Level() < 2 {
 		if e.replied > command.MaxBatchReplyBytes {
 			return resp.ErrDeferred

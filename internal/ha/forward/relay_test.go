@@ -476,7 +476,8 @@ func TestReadsWaitForTheMastersIndex(t *testing.T) {
 	}
 }
 
-// P8: a resubmitted batch reaches the next master even if this node still considers itself the master.
+// P8: a resubmitted batch reaches the next master even if this node still considers itself the
+// master.
 func TestResubmittedCommandsWaitForTheNextMaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRelayRig(t)

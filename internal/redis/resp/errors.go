@@ -339,8 +339,8 @@ const (
 	// ErrReplyTooBig is returned when the reply to a forwarded read is too large to send back to
 	// the client's node.
 	ErrReplyTooBig = Error("ERR reply is too large to forward; send the command directly to the master")
-	// ErrReadLocally tells a forwarding node that the reply to a read is large. That node then serves
-	// the read from its own state, so clients never see this error.
+	// ErrReadLocally tells a forwarding node that the reply to a read is large. That node then
+	// serves the read from its own state, so clients never see this error.
 	ErrReadLocally = Error("ERR reply is large; execute the read on the forwarding node")
 	// ErrDeferred is returned for pipelined commands when the replies to earlier scripts use too
 	// much memory. The client's node resubmits the commands once it has started sending those
@@ -349,8 +349,9 @@ const (
 	// ErrAbandoned is returned for an expensive read whose client closed its side of the connection
 	// while the read was queued.
 	ErrAbandoned = Error("ERR read canceled because the server is busy and the client has closed its side of the connection")
-	// ErrNoMaster is returned for a command that this node can neither serve nor forward. LOADING is
-	// the code that the most libraries treat as temporary, whereas MASTERDOWN stops a Celery worker.
+	// ErrNoMaster is returned for a command that this node can neither serve nor forward. LOADING
+	// is the code that the most libraries treat as temporary, whereas MASTERDOWN stops a Celery
+	// worker.
 	ErrNoMaster = Error("LOADING This node cannot reach a master. The command was not executed and is safe to retry.")
 )
 
