@@ -48,6 +48,7 @@ var (
 
 func python(script string) func(*testing.T, string) []string {
 	return func(t *testing.T, settings string) []string {
+		t.Helper()
 		return []string{
 			"env", "SETTINGS=" + settings, "PYTHONPATH=" + clientlib.Built(t, "python/target"),
 			"/usr/bin/python3", "-S", // ignore the packages that Debian has installed
@@ -58,6 +59,7 @@ func python(script string) func(*testing.T, string) []string {
 
 func spring(major int) program {
 	return program{web: true, command: func(t *testing.T, settings string) []string {
+		t.Helper()
 		if major == 3 {
 			settings = strings.ReplaceAll(settings, "spring.session.data.redis", "spring.session.redis")
 		}
@@ -72,12 +74,14 @@ func spring(major int) program {
 
 func java(class string, args ...string) program {
 	return program{command: func(t *testing.T, _ string) []string {
+		t.Helper()
 		return append(clientlib.Java(t, "java/target", class), args...)
 	}}
 }
 
 func rust(library string) program {
 	return program{command: func(t *testing.T, _ string) []string {
+		t.Helper()
 		return []string{clientlib.Built(t, "rust/target") + "/debug/clients", library}
 	}}
 }
