@@ -105,7 +105,7 @@ func (p *Proposer) resolve(ctx context.Context, index uint64) command.Outcome {
 	ctx, cancel := p.cfg.Timeouts.WithTimeout(ctx, p.cfg.ResolveTimeout)
 	defer cancel()
 
-	// A snapshot does not tell which entries it contains.
+	// A snapshot does not record which entries it contains.
 	if p.cfg.FSM.WaitApplied(ctx, index) != nil || p.cfg.FSM.restored.Load() >= index {
 		return command.InDoubt
 	}

@@ -51,7 +51,7 @@ func (c *client) explainRefusal(reply resp.Value) resp.Value {
 		return reply
 	}
 
-	// On a node that is serving, such an error was made up by a script.
+	// On a node that is serving, such an error can only come from a script.
 	serving := c.state.role.ActsAsMaster() && c.srv.primacy().Writable() && text != resp.ErrNoMaster && text != resp.ErrLoading
 	if !serving && !c.info.survivesFence() {
 		c.refused = true

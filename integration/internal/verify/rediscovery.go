@@ -58,10 +58,10 @@ func (r *Rediscovery) Run(ctx context.Context, e *Env) {
 // is safe to call while Run is running.
 func (r *Rediscovery) ServedSince(since time.Duration) error {
 	if last := time.Duration(r.afterClose.Load()); last < since {
-		return fmt.Errorf("the client that follows closed connections is stranded since %v", last)
+		return fmt.Errorf("the client that follows closed connections has been stranded since %v", last)
 	}
 	if last := time.Duration(r.afterEvent.Load()); last < since {
-		return fmt.Errorf("the client that follows Sentinel events is stranded since %v", last)
+		return fmt.Errorf("the client that follows Sentinel events has been stranded since %v", last)
 	}
 	return nil
 }

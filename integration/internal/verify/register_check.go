@@ -197,7 +197,7 @@ func checkRegister(history []registerOp, localReads bool) *anomaly {
 	inDoubt := map[ConnID]bool{}
 	for _, op := range history {
 		if op.Outcome == testkit.Done && inDoubt[op.Conn] {
-			return newAnomaly("P5", "a connection executed a command after INDOUBT", history...)
+			return newAnomaly("P5", "a connection executed a command after one that is in doubt", history...)
 		}
 		inDoubt[op.Conn] = inDoubt[op.Conn] || op.Outcome == testkit.Unknown
 	}

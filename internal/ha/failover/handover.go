@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// IdleThreshold is how long a client must be idle before it is disconnected, if other clients
-	// are waiting for that.
+	// IdleThreshold is how long a client must be idle before it is disconnected by a drain that
+	// delays other clients.
 	IdleThreshold = 20 * time.Millisecond
 	// PublishDelay is the time between the first reply that reports a new master and the
 	// corresponding Sentinel event. A client that both queries and subscribes must receive the

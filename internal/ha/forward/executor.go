@@ -148,7 +148,7 @@ type reader struct {
 }
 
 // maxReadBytes limits the replies to one request's reads. Both nodes buffer a forwarded reply in
-// full, and it delays all other clients of their connection, whereas a local reply is streamed.
+// full, and it delays all clients that share the link, whereas a local reply is streamed.
 const maxReadBytes = 128 << 10
 
 // charge counts a reply. It returns the error with which to reject the read if the reply does not

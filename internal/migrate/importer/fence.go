@@ -187,7 +187,7 @@ func (m *Importer) isApplication(client map[string]string) bool {
 	return spec != nil && (spec.HasKeys() || spec.Publishes() || spec.Group == "transactions")
 }
 
-// unfence lifts the fences, the master's last.
+// unfence lifts the fences on the replicas first, and then on the master.
 func (r *redisContact) unfence(ctx context.Context, s *primacy.State) error {
 	if s.Peer.Limits&primacy.NoFence != 0 {
 		return nil
@@ -249,10 +249,10 @@ func (r *redisContact) failingOver(ctx context.Context) bool {
 		return false
 	}
 
-	condemns := func(s sentinel) bool { return s.err == nil && s.condemns(ctx, r.addr) }
+	isReplacing := func(s sentinel) bool { return s.err == nil && s.isReplacing(ctx, r.addr) }
 	isMaster := func(h heldServer) bool {
 		info, err := h.Info(ctx, "replication")
 		return err == nil && upstreamOf(info) == ""
 	}
-	return slices.ContainsFunc(r.sentinels, condemns) || slices.ContainsFunc(r.held[1:], isMaster)
+	return slices.ContainsFunc(r.sentinels, isReplacing) || slices.ContainsFunc(r.held[1:], isMaster)
 }

@@ -147,8 +147,8 @@ func (s *sentinel) refresh(ctx context.Context) error {
 	return nil
 }
 
-// condemns reports whether the Sentinel is replacing the master at addr, or is about to.
-func (s *sentinel) condemns(ctx context.Context, addr string) bool {
+// isReplacing reports whether the Sentinel is replacing the master at addr, or is about to.
+func (s *sentinel) isReplacing(ctx context.Context, addr string) bool {
 	reply, err := s.Do(ctx, "SENTINEL", "MASTER", s.name)
 	if err != nil {
 		return false

@@ -110,7 +110,7 @@ var metrics = []metric{
 	{"holdfast_proposal_bytes_total", "Bytes proposed to Raft.", counter, func(s *sample) float64 { return float64(s.proposer.Bytes) }},
 	{"holdfast_proposal_requests_total", "Client requests that this node proposed to Raft and that were applied.", counter, func(s *sample) float64 { return float64(s.proposer.Requests) }},
 	{"holdfast_proposal_rejected_total", "Client requests that were rejected and definitely not executed.", counter, func(s *sample) float64 { return float64(s.proposer.Rejected) }},
-	{"holdfast_proposal_indoubt_total", "Client requests that failed with INDOUBT and may or may not have been executed.", counter, func(s *sample) float64 { return float64(s.proposer.InDoubt) }},
+	{"holdfast_proposal_indoubt_total", "Client requests whose outcome is unknown: they may or may not have been executed.", counter, func(s *sample) float64 { return float64(s.proposer.InDoubt) }},
 	{"holdfast_proposal_timeouts_total", "Proposed entries that timed out in Raft.", counter, func(s *sample) float64 { return float64(s.proposer.Timeouts) }},
 	{"holdfast_proposal_queue_length", "Command batches waiting to be proposed to Raft.", gauge, func(s *sample) float64 { return float64(s.proposer.Queued) }},
 	{"holdfast_proposals_in_flight", "Proposed entries that are not committed yet.", gauge, func(s *sample) float64 { return float64(s.proposer.InFlight) }},
