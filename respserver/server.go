@@ -105,7 +105,7 @@ func (s *Server) serve(ctx context.Context, ln net.Listener, cluster bool) error
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s.enter(ctx)
-	defer s.leave()                                           //nolint:contextcheck // runs after ctx is canceled
+	defer s.leave()
 	stop := context.AfterFunc(ctx, func() { _ = ln.Close() }) // unblocks Accept
 	defer stop()
 

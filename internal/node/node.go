@@ -158,7 +158,7 @@ func (n *Node) run(ctx context.Context) error {
 	err := outer.wait()
 	n.upstream.Close()
 	n.handovers.Close()
-	n.relay.Close()
+	n.relay.Close() //nolint:contextcheck // the relay cancels its own context
 	return errors.Join(err, inner.wait())
 }
 
