@@ -275,6 +275,11 @@ func (g *segment) runFrozen() {
 // deposed, the steps that it has not executed are passed on to the next master. They are always the
 // last ones, because the Proposer executes nothing after a request that it has rejected.
 func (g *segment) submit(from int) {
+	if g.noMaster {
+		g.fail(from, len(g.steps), errNoMasterReply)
+		return
+	}
+
 	g.track.remember(g.steps[from:])
 	g.submitBatch(from, false)
 
