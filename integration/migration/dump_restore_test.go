@@ -43,6 +43,7 @@ func TestDumpRestoreRoundTrip(t *testing.T) {
 
 	harness.WaitEqualInfo(t, c, "raft_applied_index")
 	replica := testkit.MustDial(t, c.Nodes[(at+1)%len(c.Nodes)].Addr())
+	replica.MustDo(t, "CLIENT", "NO-TOUCH", "ON") // makes the replica read its own state
 	keys := redis.MustDo(t, "KEYS", "*").Strings()
 	digests := redis.MustDo(t, append([]string{"DEBUG", "DIGEST-VALUE"}, keys...)...).Strings()
 	redis.MustDo(t, "SELECT", "1")

@@ -136,12 +136,21 @@ func TestLiveImportAndCutover(t *testing.T) {
 
 	h.await("confirmed", "yes") // Redis's clients have been disconnected
 	now := harness.DialMaster(t, c)
-	was := testkit.MustDial(t, old.Addr())
-	if r, err := was.Do("INCR", "counter"); err == nil {
+	if r, err := queryData(old.Addr(), "INCR", "counter"); err == nil {
 		t.Errorf("Redis still accepts writes: %v", r)
 	}
+
+	// The cluster disconnects clients that keep using Redis, so send all reads at once.
+	var reads [][]string
 	for _, line := range importedReads {
-		want, got := was.MustDo(t, strings.Fields(line)...).String(), now.MustDo(t, strings.Fields(line)...).String()
+		reads = append(reads, strings.Fields(line))
+	}
+	was, err := testkit.MustDial(t, old.Addr()).Pipeline(reads...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, line := range importedReads {
+		want, got := was[i].String(), now.MustDo(t, reads[i]...).String()
 		if got != want {
 			t.Errorf("%s: got %s, Redis has %s", line, got, want)
 		}
