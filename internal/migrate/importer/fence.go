@@ -26,8 +26,9 @@ const (
 
 // Until a cutover has redirected the clients, the master's fence pauses writes instead of rejecting
 // them. Redis counts its replicas before it considers CLIENT PAUSE, so that check is turned off by
-// a lag of zero, but only in memory. The pause is as safe as the rejection: it never expires, and
-// a restart, which ends it, restores the rejection from the config file.
+// a lag of zero, but only in memory. The pause survives a crash on either side: it never expires,
+// and a restart, which ends it, restores the rejection from the config file. An operator's CLIENT
+// UNPAUSE lifts the fence, however.
 const (
 	pausedLag     = "0"
 	foreverMillis = "3000000000000" // about a century
