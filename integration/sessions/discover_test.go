@@ -1,7 +1,6 @@
 package sessions_test
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"slices"
@@ -86,34 +85,19 @@ func TestDiscoverFromAnotherHost(t *testing.T) {
 	if !testkit.Sandbox(t) {
 		return
 	}
-	const password = "correct-horse"
-	c := testkit.NewCluster(t, testkit.ClusterOptions{
-		Network: testkit.NewNetwork(t, 3),
-		Args:    append(harness.StableFlags(), "--requirepass", password),
-	})
-	for _, n := range c.Nodes {
-		n.Start()
+	c := startProtectedCluster(t, testkit.NewNetwork(t, 3))
+	master := c.master(t)
+	replica := c.Nodes[(slices.Index(c.Nodes, master)+1)%len(c.Nodes)]
+	if _, err := queryProtected(master, "SET", "sess:Zk3v9QxT1mB7", `{"passport":{"user":42}}`); err != nil {
+		t.Fatal(err)
 	}
-	var master *harness.NodeClient
-	var replica *testkit.Node
-	testkit.Eventually(t, clusterTimeout, "a node accepts the session", func() error {
-		for i, n := range c.Nodes {
-			master, replica = &harness.NodeClient{Addr: n.Addr(), Password: password}, c.Nodes[(i+1)%len(c.Nodes)]
-			if reply, _, _ := master.Do("SET", "sess:Zk3v9QxT1mB7", `{"passport":{"user":42}}`); string(reply.Text) == "OK" {
-				return nil
-			}
-			master.Close()
-		}
-		return errors.New("no master")
-	})
-	defer master.Close()
 
 	if output, err := runDiscover(t, replica, ""); err == nil || !strings.Contains(output, "REDISCLI_AUTH") {
 		t.Errorf("without a password: error %v, output:\n%s", err, output)
 	}
 	testkit.Eventually(t, clusterTimeout, "the replica leads to the master", func() error {
-		output, err := runDiscover(t, replica, password)
-		stats, _, _ := master.Do("INFO", "commandstats")
+		output, err := runDiscover(t, replica, dataPassword)
+		stats, _ := queryProtected(master, "INFO", "commandstats")
 		found := strings.Contains(output, "PREFIX sess: OWNER @json/passport/user") && strings.Contains(string(stats.Text), "cmdstat_scan:")
 		return testkit.Check(err == nil && found, "error %v, output:\n%s", err, output)
 	})

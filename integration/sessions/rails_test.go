@@ -22,7 +22,7 @@ const (
 func TestRailsRevocationHoldsAgainstAttacker(t *testing.T) {
 	needFull(t, "puma")
 	t.Parallel()
-	c := startProtectedCluster(t)
+	c := startProtectedCluster(t, nil)
 	f := &fixture{Cluster: c.Cluster, port: testkit.Ports(t), environment: []string{
 		"SENTINELS=" + strings.Join(c.Sentinels(), ","), "MASTER_NAME=" + testkit.MasterName,
 		"REDIS_PASSWORD=" + dataPassword, "SENTINEL_PASSWORD=" + sentinelPassword,
@@ -72,10 +72,11 @@ func TestRailsRevocationHoldsAgainstAttacker(t *testing.T) {
 // protectedCluster is a cluster that requires passwords on the data and Sentinel ports.
 type protectedCluster struct{ *testkit.Cluster }
 
-func startProtectedCluster(t *testing.T) protectedCluster {
+func startProtectedCluster(t *testing.T, network *testkit.Network) protectedCluster {
 	t.Helper()
 	c := protectedCluster{testkit.NewCluster(t, testkit.ClusterOptions{
-		Args: append(harness.StableFlags(), "--requirepass", dataPassword, "--sentinel-requirepass", sentinelPassword),
+		Network: network,
+		Args:    append(harness.StableFlags(), "--requirepass", dataPassword, "--sentinel-requirepass", sentinelPassword),
 	})}
 	for _, n := range c.Nodes {
 		n.Start()

@@ -41,7 +41,7 @@ func writeUntil(t testing.TB, nodes []*member, what string, cond func() error) {
 		err := cond()
 		if err != nil {
 			for _, m := range nodes {
-				_, _ = m.do("SET", "k", "v") // succeeds only on the master
+				_, _ = m.do("SET", "k", "v") // fails on a node that has stopped
 			}
 		}
 		return err
