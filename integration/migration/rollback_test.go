@@ -341,6 +341,17 @@ func TestRoundTripWithTLSAndRestrictedUser(t *testing.T) {
 	redis.checkNothingDenied()
 }
 
+// P8: a cutover does not pause Redis if it lacks the permission to end the pause.
+func TestCutoverNeedsPermissionToUnpause(t *testing.T) {
+	t.Parallel()
+	redis := startRedisSource(t, 1, nil, restrictedUser+" -client|unpause")
+	h := startImportTarget(t, 1, "--masteruser", "importer", "--masterauth", "secret")
+	h.follow(redis.flags()...)
+
+	h.refuse("client|unpause", "cutover")
+	waitWritable(t, redis.addr())
+}
+
 // The cluster's user exists only on the Redis servers, so it must not be used to log in to a
 // Sentinel that requires no password.
 func TestRestrictedUserWorksWithPasswordlessSentinel(t *testing.T) {
