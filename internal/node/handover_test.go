@@ -413,3 +413,29 @@ func TestPeerRequestsAreValidated(t *testing.T) {
 		t.Errorf("request to a replica: %v", err)
 	}
 }
+
+// P8: a node takes a snapshot at shutdown only if its log would take long to replay.
+func TestShutdownSnapshotsLongLog(t *testing.T) {
+	t.Parallel()
+	m := single(t)
+	restart := func(wantSnapshots int) {
+		t.Helper()
+		m.halt()
+		if got := strings.Count(m.log.String(), "snapshot created"); got != wantSnapshots {
+			t.Errorf("%d snapshots, want %d", got, wantSnapshots)
+		}
+		m.start()
+		m.waitRole("master")
+	}
+	m.waitRole("master")
+	restart(0)
+
+	c := m.dial()
+	for range 17_000 {
+		c.MustDo(t, "INCR", "a")
+	}
+	restart(1)
+
+	m.waitValue("a", "17000")
+	restart(1)
+}

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/bootstrap"
@@ -153,6 +154,7 @@ func (n *Node) run(ctx context.Context) error {
 
 	// A failed node may hold corrupt data and must not serve it.
 	if !inner.failed() && !n.stopper.now.Load() {
+		n.snapshotBeforeShutdown(context.WithoutCancel(ctx))
 		n.handovers.BeforeShutdown() //nolint:contextcheck // runs after ctx is canceled, with its own timeouts
 	}
 	err := outer.wait()
@@ -160,6 +162,23 @@ func (n *Node) run(ctx context.Context) error {
 	n.handovers.Close()
 	n.relay.Close() //nolint:contextcheck // the relay cancels its own context
 	return errors.Join(err, inner.wait())
+}
+
+// shutdownSnapshotTimeout leaves time for a handover within Docker's ten-second grace period.
+const shutdownSnapshotTimeout = 4 * time.Second
+
+// snapshotBeforeShutdown spares the next startup a long replay. The node is still serving, so the
+// snapshot adds no downtime. A failure is harmless, because the log has every write.
+func (n *Node) snapshotBeforeShutdown(ctx context.Context) {
+	if n.settings.Config().Ephemeral || !n.raft.Compactor().ShortensRestart() {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, shutdownSnapshotTimeout)
+	defer cancel()
+	if err := n.raft.Snapshot(ctx); err != nil {
+		n.log.Info("shutting down without a snapshot", "reason", err)
+	}
 }
 
 // startComponents starts every long-lived goroutine except the listeners.

@@ -44,6 +44,12 @@ const (
 	workPerByte  = 10 // work units needed to snapshot one byte of the dataset
 )
 
+// A node that is about to restart has a lower threshold, and also counts the cost of reading the log.
+const (
+	shutdownWork = 500_000_000
+	workPerEntry = 30_000
+)
+
 // Config says when to take snapshots and how much history to retain.
 type Config struct {
 	SnapshotBytes int64 // log growth that triggers a snapshot; default 512 MiB
@@ -167,6 +173,24 @@ func (c *Compactor) needed(r *raft.Raft) bool {
 	dataset := c.cfg.DatasetBytes()
 	return c.store.Logs.Stats().SinceSnapshot >= staggered(max(c.cfg.SnapshotBytes, dataset), positionOf(c.host.ID, r)) ||
 		c.cfg.Work()-c.lastWork.Load() >= uint64(max(snapshotWork, workPerByte*dataset))
+}
+
+// ShortensRestart reports whether a snapshot that is taken now would save noticeably more time at
+// the next startup than it costs.
+func (c *Compactor) ShortensRestart() bool {
+	r := c.host.Raft()
+	snapshots, err := c.store.Snapshots.List()
+	if r == nil || err != nil {
+		return false
+	}
+
+	entries := r.AppliedIndex()
+	if len(snapshots) > 0 {
+		entries -= min(entries, snapshots[0].Index)
+	}
+
+	replayWork := entries*workPerEntry + c.cfg.Work() - c.lastWork.Load()
+	return replayWork >= uint64(max(shutdownWork, workPerByte*c.cfg.DatasetBytes()))
 }
 
 // Reclaim frees disk space by removing old snapshots. It also takes a new snapshot if truncating
