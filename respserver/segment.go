@@ -348,7 +348,7 @@ func (g *segment) firstRetry(from int) int {
 		if s.kind == stepAnswered || !s.rejected || !s.reply.IsError() {
 			continue
 		}
-		if why := resp.Error(s.reply.Bytes()); s.throttled() || why == resp.ErrDeferred || why == resp.ErrReadLocally || why == resp.ErrReplyTooBig && g.logSteps == 0 {
+		if why := resp.Error(s.reply.Bytes()); why.Resubmits() || why == resp.ErrReplyTooBig && g.logSteps == 0 {
 			return i
 		}
 	}

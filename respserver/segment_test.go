@@ -511,3 +511,32 @@ func TestReadOfManyExpiredKeysWaitsOnce(t *testing.T) {
 		t.Errorf("%d of %d keys are missing after %d ticks: %.80s", missing, len(keys), ticks, got)
 	}
 }
+
+// sendsBack is a master that leaves every batch that starts with a read to the forwarding node.
+type sendsBack struct{ *fakeNode }
+
+func (n sendsBack) Submit(b *command.Batch) {
+	if b.Requests[0].Spec.IsWrite() {
+		n.fakeNode.Submit(b)
+		return
+	}
+
+	b.Start()
+	for i := range len(b.Requests) {
+		b.Complete(i, command.Rejected, resp.Err(resp.ErrReadLocally))
+	}
+}
+
+// P5: a write does not overtake a large read that the forwarding node failed to serve.
+func TestWriteDoesNotOvertakeFailedLocalRead(t *testing.T) {
+	t.Parallel()
+	r := start(t, func(c *respserver.Config) { c.Submit = sendsBack{c.Submit.(*fakeNode)} })
+	r.node.setRole(topology.Role{Forward: true, LinkUp: true})
+	r.node.loseTerm(resp.ErrNoMaster)
+
+	p := r.dial(t)
+	p.send("GET a", "SET a 1")
+
+	noMaster := "!" + string(resp.ErrNoMaster)
+	p.wantAll(noMaster, noMaster)
+}

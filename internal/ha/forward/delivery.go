@@ -151,7 +151,7 @@ func (d *delivery) complete(list []Result) {
 			d.backoff()
 			return
 		}
-		if e.Outcome == command.Rejected && resubmitted(resp.Error(e.Reply.Bytes())) {
+		if e.Outcome == command.Rejected && resp.Error(e.Reply.Bytes()).Resubmits() {
 			// Reject the unsent requests too, so that they cannot overtake this one.
 			d.end(d.total, e.Outcome, e.Reply)
 			return
@@ -163,11 +163,6 @@ func (d *delivery) complete(list []Result) {
 	if doubt {
 		d.reject()
 	}
-}
-
-// resubmitted reports whether the server retries a client's request that failed with the error why.
-func resubmitted(why resp.Error) bool {
-	return why == resp.ErrDeferred || why == resp.ErrReadLocally || why == resp.ErrScriptThrottled
 }
 
 // notMaster reports whether all requests were rejected because the peer is not the master.

@@ -381,3 +381,9 @@ func ParseTimeout(arg []byte) (time.Duration, error) {
 	}
 	return time.Duration(ms) * time.Millisecond, nil
 }
+
+// Resubmits reports whether e tells the client's node to execute the request again instead of
+// replying with e.
+func (e Error) Resubmits() bool {
+	return e == ErrDeferred || e == ErrReadLocally || e == ErrScriptThrottled
+}
