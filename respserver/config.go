@@ -102,9 +102,9 @@ type Config struct {
 	// before its connection is closed. It is a backstop, and should exceed the timeouts of those
 	// operations.
 	CommandTimeout time.Duration
-	// LoadingWait is how long a pipeline waits for a forwarding node to catch up before its
-	// commands are rejected with LOADING.
-	LoadingWait time.Duration
+	// UnavailableWait is how long a pipeline waits for a forwarding node to catch up, or for a
+	// rollback to complete, before its commands are rejected.
+	UnavailableWait time.Duration
 	// Timeouts is the clock for CommandTimeout and other log-related timeouts. Nil means real time.
 	Timeouts *clock.Pausable
 	// WriteTimeout is how long a client may leave pending replies unread before it is disconnected.

@@ -452,7 +452,7 @@ func TestCommandsWaitForLoading(t *testing.T) {
 		loading: {Forward: true, Loading: true, Isolated: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := startInMemory(t, func(c *respserver.Config) { c.LoadingWait = time.Hour })
+			r := startInMemory(t, func(c *respserver.Config) { c.UnavailableWait = time.Hour })
 			r.node.setRole(topology.Role{Forward: true, Loading: true})
 			p := r.dial(t)
 			p.send("SET a 1")

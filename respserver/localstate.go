@@ -14,8 +14,8 @@ type localState struct {
 	srv  *Server
 	lc   *lifecycle
 	role topology.Role // the node's role at the start of the pipeline
-	// waitDeadline is when the pipeline stops waiting for released slots or for the node to catch
-	// up, or 0 if it has not waited yet.
+	// waitDeadline is when the pipeline stops waiting for released slots or for the node to become
+	// available, or 0 if it has not waited yet.
 	waitDeadline time.Duration
 }
 

@@ -47,9 +47,11 @@ func (c *client) ReportedRole() (r topology.Role, leader bool, state *primacy.St
 // in flight are answered first. PrimacyChanged does not block.
 func (s *Server) PrimacyChanged(prev, cur *primacy.State) {
 	lostWrites, lostReads := prev.Writable() && !cur.Writable(), prev.Readable() && !cur.Readable()
-	if !lostWrites && !lostReads {
+	rolledBack := prev.RollingBack() && !cur.RollingBack() // until now, clients reconnected here
+	if !lostWrites && !lostReads && !rolledBack {
 		return
 	}
+
 	for _, c := range s.clients() {
 		if !c.info.survivesFence() {
 			c.lc.closeLingering()

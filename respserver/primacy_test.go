@@ -1,9 +1,14 @@
 package respserver_test
 
 import (
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store/primacy"
 )
 
@@ -36,4 +41,30 @@ func TestOnlyLosingAccessDisconnectsClients(t *testing.T) {
 		r.PrimacyChanged(&primacy.State{Phase: phases[i]}, &primacy.State{Phase: phase})
 		p.want("PING", "PONG")
 	}
+}
+
+// P8: a rollback delays a refused command, and leaves it unanswered so that the client resends it
+// to Redis. If the rollback takes too long, the client gets the error.
+func TestRollbackDelaysCommands(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		releasing, fenced := &primacy.State{Phase: primacy.Releasing}, &primacy.State{Phase: primacy.Fenced}
+		var state atomic.Pointer[primacy.State]
+		state.Store(releasing)
+		r := startInMemory(t, func(c *respserver.Config) { c.Primacy, c.UnavailableWait = state.Load, time.Second })
+
+		early := r.dial(t)
+		early.want("SET a 1", "!"+string(resp.Fenced("")))
+		early.wantClosed()
+
+		delayed, idle := r.dial(t), r.dial(t)
+		delayed.send("PING", "SET a 1", "PING")
+		delayed.wantAll("PONG")
+		synctest.Wait()
+
+		state.Store(fenced)
+		r.PrimacyChanged(releasing, fenced)
+		delayed.wantClosed()
+		idle.wantClosed()
+	})
 }

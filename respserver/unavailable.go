@@ -14,7 +14,14 @@ import (
 // This file decides what a client sees if the node can neither serve nor forward its command, or
 // does not know the command's outcome. docs/adr/0077-forwarding.md explains the choices.
 
-const loadingPollInterval = 10 * time.Millisecond
+// waitWhile delays the pipeline while cond holds, for a total of at most Config.UnavailableWait.
+func (c *client) waitWhile(cond func() bool) {
+	const pollInterval = 10 * time.Millisecond
+
+	c.state.waitDeadline = cmp.Or(c.state.waitDeadline, now()+c.srv.cfg.UnavailableWait)
+	for cond() && now() < c.state.waitDeadline && clock.Sleep(c.lc.ctx, pollInterval) {
+	}
+}
 
 // awaitLoaded delays a data command while a forwarding node is catching up. Clients that reconnect
 // to a restarted node would otherwise fail the commands that they queued while it was down. The
@@ -25,12 +32,29 @@ func (c *client) awaitLoaded(e *entry) {
 		return
 	}
 
-	c.state.waitDeadline = cmp.Or(c.state.waitDeadline, now()+c.srv.cfg.LoadingWait)
-	for role.Loading && role.Forward && !role.Isolated && now() < c.state.waitDeadline {
-		if c.lc.is(stateClosing) || !clock.Sleep(c.lc.ctx, loadingPollInterval) {
-			return
-		}
+	c.waitWhile(func() bool {
 		c.loadRole()
+		return role.Loading && role.Forward && !role.Isolated && !c.lc.is(stateClosing)
+	})
+}
+
+// awaitRollback delays a refused command while a rollback is in progress, because the client has
+// nowhere else to go yet. Once Redis has taken over, the connection closes without a reply, and
+// libraries resend the command there.
+func (c *client) awaitRollback() {
+	releasing := func() bool { return c.srv.primacy().RollingBack() }
+	if !releasing() || c.tx != nil { // see shouldDrain
+		return
+	}
+
+	c.runSegment()
+	if c.replies.flush() != nil { // do not delay earlier replies
+		return
+	}
+
+	c.waitWhile(releasing)
+	if !releasing() {
+		c.closeUnanswered()
 	}
 }
 
@@ -56,6 +80,7 @@ func (c *client) explainRefusal(reply resp.Value) resp.Value {
 	if !serving && !c.info.survivesFence() {
 		c.refused = true
 		c.seg.noMaster = c.seg.noMaster || text == resp.ErrNoMaster
+		c.awaitRollback()
 	}
 
 	if c.srv.cfg.Outage != nil && (text == resp.ErrReadOnly || text == resp.ErrNoMaster) {
@@ -74,7 +99,14 @@ func isInDoubt(reply resp.Value) bool {
 	return isError(reply, resp.ErrInDoubt) || isError(reply, resp.ErrCommitTimeout)
 }
 
-var errUnanswered = errors.New("a command is in doubt")
+var errUnanswered = errors.New("a command was left unanswered")
+
+// closeUnanswered discards all further replies and closes the connection. The caller must have
+// flushed the earlier replies.
+func (c *client) closeUnanswered() {
+	c.replies.err = errUnanswered
+	c.lc.bits.Or(stateLinger)
+}
 
 // endInDoubt sends the replies that precede step s, whose outcome is unknown, and closes the
 // connection. An application gets no reply to s, as when a Redis server crashes, because that is
@@ -87,8 +119,7 @@ func (c *client) endInDoubt(s *step, reply resp.Value) {
 		return
 	}
 
-	c.replies.err = errUnanswered
-	c.lc.bits.Or(stateLinger)
+	c.closeUnanswered()
 	if !c.sock.HungUp() && c.srv.limits.inDoubt.allow(c.srv.tick.Load()) {
 		c.srv.cfg.Log.Warn("closing client: the outcome of its command is unknown", "client", c.id, "err", string(reply.Bytes()))
 	}

@@ -164,10 +164,10 @@ func (s *services) dataPortConfig(self infoapi.Identity, tuning respserver.Runti
 		Clock:       s.clock,
 		Log:         s.log,
 
-		LoadingWait:   masterWait(cfg.ElectionTimeout),
-		PendingBudget: s.memory.ReplyBudget(),
-		RequestBudget: s.memory.Budget(),
-		FreeMemory:    s.memory.Free,
+		UnavailableWait: masterWait(cfg.ElectionTimeout),
+		PendingBudget:   s.memory.ReplyBudget(),
+		RequestBudget:   s.memory.Budget(),
+		FreeMemory:      s.memory.Free,
 	}
 }
 

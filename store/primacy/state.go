@@ -132,6 +132,9 @@ func (s *State) Replicating() bool {
 	return s != nil && (s.Phase == Syncing || s.Phase == Following || s.Phase == Promoting)
 }
 
+// RollingBack reports whether a rollback has fenced the cluster but has yet to complete.
+func (s *State) RollingBack() bool { return s != nil && s.Phase == Releasing }
+
 // RolledBack reports whether the cluster is fenced because a rollback has completed.
 func (s *State) RolledBack() bool { return s.Reason == reasonRolledBack && !s.Unreplicated }
 
