@@ -17,7 +17,7 @@ func TestGlideWorksThroughAnyNode(t *testing.T) {
 	}
 	t.Parallel()
 	glide := clientlib.Build(t, []clientlib.Library{{Name: "GLIDE", Dir: "glide", Args: []string{"valkey_glide.py"}}})[0]
-	cluster := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	cluster := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	master := cluster.WaitHealthy(harness.Timeout)
 	replica := cluster.Nodes[(master+1)%len(cluster.Nodes)]
 

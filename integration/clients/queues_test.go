@@ -77,7 +77,7 @@ func (s *consumers) goRedis(client *redis.Client) (failures []error) {
 // delivery.
 func TestQueuesSurviveMasterChanges(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	c.WaitHealthy(harness.Timeout)
 	lost, closed, failures := runQueues(t, c, "handover", func() {
 		old := c.Nodes[c.WaitHealthy(harness.Timeout)]

@@ -41,7 +41,7 @@ var (
 func scriptCluster(t *testing.T, args ...string) (*testkit.Cluster, []*testkit.Node) {
 	t.Helper()
 	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: append([]string{
-		"--replica-mode", "forward", "--election-timeout", electionTimeout.String(),
+		"--election-timeout", electionTimeout.String(),
 	}, args...)})
 	at := c.WaitHealthy(harness.Timeout)
 	return c, []*testkit.Node{c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]}

@@ -112,7 +112,7 @@ func findSecrets(t *testing.T, network *testkit.Network, protected bool) map[str
 	t.Helper()
 	p, names := newCanaries()
 	args := []string{
-		"--loglevel", "debug", "--replica-mode", "forward", "--cluster-secret", p.secret, "--masterauth", p.masterAuth,
+		"--loglevel", "debug", "--cluster-secret", p.secret, "--masterauth", p.masterAuth,
 		"--user", "app on >" + p.password + " ~* &* +@all", "--slowlog-log-slower-than", "0", "--slowlog-max-len", "10000",
 	}
 	if protected {

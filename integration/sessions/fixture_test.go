@@ -64,7 +64,7 @@ type fixture struct {
 // newFixture starts a cluster. If nodeArgs is not nil, it supplies extra flags for each node.
 func newFixture(t testing.TB, nodeArgs func(i int) []string) *fixture {
 	t.Helper()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}, NodeArgs: nodeArgs})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{NodeArgs: nodeArgs})
 	return fixtureFor(t, c)
 }
 

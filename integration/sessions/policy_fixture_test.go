@@ -68,7 +68,7 @@ type site struct {
 
 func newPolicyFixture(t *testing.T, libraries []sessions.Library) *policyFixture {
 	t.Helper()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	f := &policyFixture{fixture: fixtureFor(t, c), rounds: 20}
 	for database, l := range libraries {
 		f.sites = append(f.sites, f.startSite(t, l, database))
