@@ -97,16 +97,18 @@ func (r *redisContact) fence(ctx context.Context, s *primacy.State) error {
 		return nil
 	}
 
-	// Do not start a pause without the permission to end it. No other cluster's fence is lifted by
-	// this, because this cluster has just recorded its epoch.
-	if s.Phase == primacy.Promoting && !r.source.Paused {
-		if err := r.send(ctx, r.held[0], fenceReplicas, [][]string{clientUnpause}); err != nil {
-			return err
-		}
-	}
-
 	// A final scan can take minutes, and the Sentinels would replace a master paused for that long.
 	pause := s.Phase == primacy.Promoting && s.Peer.Kind.Streams() || s.Phase == primacy.Primary && r.source.Paused
+
+	// Check that CLIENT UNPAUSE is permitted before pausing. This lifts no other cluster's fence,
+	// because the epoch admits one cutover at a time. Without an epoch, the operator ensures that.
+	if pause && !r.source.Paused {
+		for _, h := range r.held {
+			if err := r.send(ctx, h, fenceReplicas, [][]string{clientUnpause}); err != nil {
+				return err
+			}
+		}
+	}
 
 	for i, h := range slices.Backward(r.held) {
 		commands := configure(fenceReplicas, r.m.fenceLag())
