@@ -94,7 +94,9 @@ func TestDisconnectedClientsAreNotSentToOldMaster(t *testing.T) {
 	old := waitMaster(t, all...)
 	to := others(all, old)[0]
 	idle, stays := old.dial(), old.dial()
-	idle.MustDo(t, "PING")
+	for _, c := range []*testkit.Client{idle, stays} {
+		c.MustDo(t, "CLIENT", "SETINFO", "LIB-NAME", "go-redis") // drained before the announcement
+	}
 	stays.MustDo(t, "WATCH", "a")
 	start := testkit.Now()
 	moved := make(chan error, 1)
@@ -437,5 +439,5 @@ func TestShutdownSnapshotsLongLog(t *testing.T) {
 	restart(1)
 
 	m.waitValue("a", "17000")
-	restart(1)
+	restart(0)
 }

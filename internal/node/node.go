@@ -152,9 +152,11 @@ func (n *Node) run(ctx context.Context) error {
 	n.log.Info("stopping")
 	n.status.BeginShutdown()
 
-	// A failed node may hold corrupt data and must not serve it.
-	if !inner.failed() && !n.stopper.now.Load() {
+	// A failed node may hold corrupt data and must neither save nor serve it.
+	if !inner.failed() && !n.stopper.noSave.Load() {
 		n.snapshotBeforeShutdown(context.WithoutCancel(ctx))
+	}
+	if !inner.failed() && !n.stopper.now.Load() {
 		n.handovers.BeforeShutdown() //nolint:contextcheck // runs after ctx is canceled, with its own timeouts
 	}
 	err := outer.wait()
@@ -170,7 +172,10 @@ const shutdownSnapshotTimeout = 4 * time.Second
 // snapshotBeforeShutdown spares the next startup a long replay. The node is still serving, so the
 // snapshot adds no downtime. A failure is harmless, because the log has every write.
 func (n *Node) snapshotBeforeShutdown(ctx context.Context) {
-	if n.settings.Config().Ephemeral || !n.raft.Compactor().ShortensRestart() {
+	if n.settings.Config().Ephemeral || !n.raft.Compactor().ShortensRestart(shutdownSnapshotTimeout) {
+		return
+	}
+	if n.digests.Stats().Differs { // replaying the log repairs corrupt memory
 		return
 	}
 

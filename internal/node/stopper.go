@@ -21,6 +21,7 @@ type stopper struct {
 	failed    chan error
 	requested chan struct{}
 	now       atomic.Bool                   // set by SHUTDOWN NOW, which skips the handover
+	noSave    atomic.Bool                   // skips the snapshot at shutdown
 	next      atomic.Pointer[config.Config] // configuration to restart with after REPLICAOF, or nil
 }
 
@@ -56,13 +57,14 @@ func (s *stopper) wait(ctx context.Context) error {
 
 func (s *stopper) restart(next *config.Config) {
 	s.next.Store(next)
+	s.noSave.Store(true)
 	wake.Notify(s.requested)
 }
 
 const saveTimeout = 5 * time.Minute
 
-// shutdown implements SHUTDOWN, which acts like SIGTERM. It takes a snapshot only on request,
-// because the log already holds all data.
+// shutdown implements SHUTDOWN, which acts like SIGTERM. SAVE forces a snapshot and NOSAVE prevents
+// one. No data is lost either way, because the log holds it all.
 func (s *stopper) shutdown(mode nodeapi.ShutdownMode) error {
 	if mode.Abort {
 		return resp.ErrNoShutdown
@@ -76,6 +78,7 @@ func (s *stopper) shutdown(mode nodeapi.ShutdownMode) error {
 		}
 	}
 	s.now.Store(mode.Now)
+	s.noSave.Store(mode.NoSave || mode.Now)
 	wake.Notify(s.requested)
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,17 +38,17 @@ const reclaimShare = 8
 
 var errNoSpace = errors.New("not enough disk space for a snapshot")
 
-// A snapshot is triggered once replaying the log would take about 10 s or ten times as long as
-// taking the snapshot, whichever is longer.
+// A snapshot is triggered once executing the logged commands again would take about 10 s or as long
+// as taking the snapshot, whichever is longer.
 const (
 	snapshotWork = 10_000_000_000
 	workPerByte  = 10 // work units needed to snapshot one byte of the dataset
 )
 
-// A node that is about to restart has a lower threshold, and also counts the cost of reading the log.
+// A node that is shutting down has a lower threshold, and also counts the cost of reading the log.
 const (
-	shutdownWork = 500_000_000
-	workPerEntry = 30_000
+	negligibleReplay = 500 * time.Millisecond
+	workPerEntry     = 30_000
 )
 
 // Config says when to take snapshots and how much history to retain.
@@ -175,22 +176,21 @@ func (c *Compactor) needed(r *raft.Raft) bool {
 		c.cfg.Work()-c.lastWork.Load() >= uint64(max(snapshotWork, workPerByte*dataset))
 }
 
-// ShortensRestart reports whether a snapshot that is taken now would save noticeably more time at
-// the next startup than it costs.
-func (c *Compactor) ShortensRestart() bool {
+// ShortensRestart reports whether a snapshot would probably finish within limit, and would save
+// more time at the next startup than it takes. It does not access the disk, which may be hung.
+func (c *Compactor) ShortensRestart(limit time.Duration) bool {
 	r := c.host.Raft()
-	snapshots, err := c.store.Snapshots.List()
-	if r == nil || err != nil {
+	if r == nil {
 		return false
 	}
 
-	entries := r.AppliedIndex()
-	if len(snapshots) > 0 {
-		entries -= min(entries, snapshots[0].Index)
-	}
+	snapshotIndex, _ := strconv.ParseUint(r.Stats()["last_snapshot_index"], 10, 64) // always a number
+	entries := max(r.AppliedIndex(), snapshotIndex) - snapshotIndex
 
-	replayWork := entries*workPerEntry + c.cfg.Work() - c.lastWork.Load()
-	return replayWork >= uint64(max(shutdownWork, workPerByte*c.cfg.DatasetBytes()))
+	// A unit of work takes about a nanosecond.
+	replayTime := time.Duration(entries*workPerEntry + c.cfg.Work() - c.lastWork.Load())
+	snapshotTime := time.Duration(workPerByte * c.cfg.DatasetBytes())
+	return snapshotTime <= limit && replayTime >= max(snapshotTime, negligibleReplay)
 }
 
 // Reclaim frees disk space by removing old snapshots. It also takes a new snapshot if truncating
