@@ -47,7 +47,7 @@ func (c *client) ReportedRole() (r topology.Role, leader bool, state *primacy.St
 // in flight are answered first. PrimacyChanged does not block.
 func (s *Server) PrimacyChanged(prev, cur *primacy.State) {
 	lostWrites, lostReads := prev.Writable() && !cur.Writable(), prev.Readable() && !cur.Readable()
-	rolledBack := prev.RollingBack() && !cur.RollingBack() // until now, clients reconnected here
+	rolledBack := prev.RollingBack() && !cur.RollingBack() // clients have reconnected meanwhile
 	if !lostWrites && !lostReads && !rolledBack {
 		return
 	}

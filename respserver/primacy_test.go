@@ -48,10 +48,10 @@ func TestOnlyLosingAccessDisconnectsClients(t *testing.T) {
 func TestRollbackDelaysCommands(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		releasing, fenced := &primacy.State{Phase: primacy.Releasing}, &primacy.State{Phase: primacy.Fenced}
 		var state atomic.Pointer[primacy.State]
-		state.Store(releasing)
 		r := startInMemory(t, func(c *respserver.Config) { c.Primacy, c.UnavailableWait = state.Load, time.Second })
+		releasing := &primacy.State{Phase: primacy.Releasing, Since: r.node.Time()}
+		state.Store(releasing)
 
 		early := r.dial(t)
 		early.want("SET a 1", "!"+string(resp.Fenced("")))
@@ -62,6 +62,7 @@ func TestRollbackDelaysCommands(t *testing.T) {
 		delayed.wantAll("PONG")
 		synctest.Wait()
 
+		fenced := &primacy.State{Phase: primacy.Fenced}
 		state.Store(fenced)
 		r.PrimacyChanged(releasing, fenced)
 		delayed.wantClosed()

@@ -42,8 +42,13 @@ func (c *client) awaitLoaded(e *entry) {
 // nowhere else to go yet. Once Redis has taken over, the connection closes without a reply, and
 // libraries resend the command there.
 func (c *client) awaitRollback() {
-	releasing := func() bool { return c.srv.primacy().RollingBack() }
-	if !releasing() || c.tx != nil { // see shouldDrain
+	state := c.srv.primacy()
+	if !state.RollingBack() || c.tx != nil { // see shouldDrain
+		return
+	}
+
+	// A rollback stays incomplete while a Sentinel is down, even though Redis is already serving.
+	if c.srv.cfg.Data.Time()-state.Since > c.srv.cfg.UnavailableWait.Milliseconds() {
 		return
 	}
 
@@ -52,8 +57,9 @@ func (c *client) awaitRollback() {
 		return
 	}
 
-	c.waitWhile(releasing)
-	if !releasing() {
+	inProgress := func() bool { return c.srv.primacy().RollingBack() }
+	c.waitWhile(inProgress)
+	if !inProgress() {
 		c.closeUnanswered()
 	}
 }
@@ -75,8 +81,14 @@ func (c *client) explainRefusal(reply resp.Value) resp.Value {
 		return reply
 	}
 
+	// The master's refusal may arrive before the log entry that has fenced the cluster.
+	unavailable := text == resp.ErrNoMaster || text == resp.ErrLoading
+	if !unavailable && c.state.role.Forward && c.srv.primacy().Writable() {
+		c.state.awaitReadBarrier()
+	}
+
 	// On a node that is serving, such an error can only come from a script.
-	serving := c.state.role.ActsAsMaster() && c.srv.primacy().Writable() && text != resp.ErrNoMaster && text != resp.ErrLoading
+	serving := c.state.role.ActsAsMaster() && c.srv.primacy().Writable() && !unavailable
 	if !serving && !c.info.survivesFence() {
 		c.refused = true
 		c.seg.noMaster = c.seg.noMaster || text == resp.ErrNoMaster
