@@ -72,7 +72,7 @@ func waitProxyReady(t testing.TB, addr string) {
 // P1, P8: clients behind HAProxy keep working after a handover and a master crash, and lose no
 // writes. The test uses the configuration in docs/guides/clients.md, both with and without
 // on-marked-down, which operators often omit. The clients keep using a connection as long as they
-// get replies on it, even READONLY errors.
+// get replies on it.
 func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
 	t.Parallel()
 	testkit.Need(t, "haproxy")
@@ -80,16 +80,19 @@ func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
 	stop := make(chan struct{})
 	var wait sync.WaitGroup
 	var counters []*workload.Counter
+	var proxies []string
 	for _, missing := range []string{"", "on-marked-down shutdown-sessions"} {
 		config, addr := documentedProxy(t, s)
 		startProxy(t, strings.Replace(config, missing, "", 1))
 		waitProxyReady(t, addr)
+		proxies = append(proxies, addr)
 		k := &workload.Counter{Key: "without " + missing}
 		counters = append(counters, k)
 		wait.Go(func() { k.Run(t, &harness.NodeClient{Addr: addr, Password: deployment.DataPassword}, stop) })
 	}
 	waitProgress := func(what string) {
-		for _, k := range counters {
+		for i, k := range counters {
+			waitProxyReady(t, proxies[i]) // a replica would make progress too, by forwarding
 			before := s.Counter(t, k.Key)
 			testkit.Eventually(t, harness.Timeout, what+": progress on counter "+k.Key, func() error {
 				now := s.Counter(t, k.Key)

@@ -31,7 +31,7 @@ func checkSuspendedMaster(t testing.TB, c *testkit.Cluster) {
 	var readers []*testkit.Client
 	for range 20 {
 		r := testkit.MustDial(t, node.Addr())
-		r.MustDo(t, "SET", "key", "old") // succeeds only on a connection to the master
+		r.MustDo(t, "SET", "key", "old")
 		r.MustDo(t, "GET", "key")
 		readers = append(readers, r)
 	}

@@ -319,9 +319,8 @@ func TestIntrudersCannotJoin(t *testing.T) {
 		t.Errorf("master changed from node %d to node %d", at+1, got+1)
 	}
 	for i, n := range c.Nodes {
-		client := testkit.MustDial(t, n.Addr())
-		if got := client.MustDo(t, "EXISTS", "intruder").Int(); got != 0 {
-			t.Errorf("node %d has the intruder's key", i+1)
+		if got, err := harness.ReadLocal(n, "EXISTS", "intruder"); err != nil || got.Int() != 0 {
+			t.Errorf("EXISTS intruder on node %d = %v, %v", i+1, got, err)
 		}
 	}
 }
