@@ -44,6 +44,10 @@ func (b *backups) restoreLog(f *injection) {
 	f.begin("%s", s.ID)
 	pick(f.rand, func(s *server) { s.stop() }, (*server).crash, f.losePower)(s)
 	defer s.release()
+	for s.losingPower { // another fault has interrupted the graceful shutdown
+		time.Sleep(time.Millisecond)
+	}
+
 	if b.changing {
 		committed = 0 // the node may have been wiped or removed
 	}

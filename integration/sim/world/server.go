@@ -47,6 +47,8 @@ type server struct {
 	configFile string   // "" until install is called
 	files      revision // the content of configFile
 
+	losingPower bool // the simulator is rewriting the disk's files, so they must not be read
+
 	// While these are set, applying an entry or loading a snapshot does not finish.
 	slowApply, slowRestore bool
 	failure                error // why the node last exited by itself; nil after a wipe
@@ -235,7 +237,11 @@ func (s *server) stop() bool {
 func (s *server) losePower(survival float64) {
 	s.host.PowerOff()
 	s.crash()
+
+	s.losingPower = true
 	lost, err := s.disk.LosePower(survival)
+	s.losingPower = false
+
 	s.cluster.must(err)
 	if lost > 0 {
 		s.cluster.Count("path: unsynced writes lost or torn")
