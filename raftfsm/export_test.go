@@ -195,6 +195,11 @@ func Export(w io.Writer, r io.Reader) error {
 	}})
 }
 
+// LevelEntry encodes an entry that raises the cluster to the newest apply level.
+func LevelEntry(timestamp int64) []byte {
+	return append(appendHeader(nil, entryHeader{level: command.Level, timestamp: timestamp}, 1), byte(unitLevel))
+}
+
 // SessionsEntry encodes an entry with one step of background work for session policies.
 func SessionsEntry(timestamp int64) []byte {
 	return append(appendHeader(nil, entryHeader{level: 1, timestamp: timestamp}, 1), byte(unitMaintenance))

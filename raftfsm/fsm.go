@@ -516,6 +516,13 @@ func (f *FSM) databases() (n int) {
 	return n
 }
 
+// SkipsRenewals reports whether any session policy has TOUCHAFTER, without which
+// command.Call.SkipRenewal never succeeds. It is lock-free.
+func (f *FSM) SkipsRenewals() bool { return f.cfg.Store.Policies().SkipRenewals() }
+
+// CountSkippedRenewals records that n commands were answered by command.Call.SkipRenewal.
+func (f *FSM) CountSkippedRenewals(n int) { f.stats.skippedRenewals.Add(uint64(n)) }
+
 // Stats holds counters since startup, for INFO and metrics.
 type Stats struct {
 	Entries       uint64 // entries applied
@@ -527,6 +534,10 @@ type Stats struct {
 	Panics        uint64 // recovered panics in commands
 	Steps         uint64 // times cluster time was stepped to match the majority's wall clocks
 	Work          uint64 // work units spent applying entries; a million take about 1 ms
+
+	// SkippedRenewals counts the renewals that this node answered without a log entry. Those that
+	// apply skips are not included, because they have already cost a write.
+	SkippedRenewals uint64
 }
 
 // Stats returns the FSM's counters. They include every request that has completed, so a client sees
@@ -543,11 +554,13 @@ func (f *FSM) Stats() Stats {
 		Evicted:       f.stats.evicted.Load(),
 		Panics:        f.stats.panics.Load(),
 		Work:          f.stats.work.Load(),
+
+		SkippedRenewals: f.stats.skippedRenewals.Load(),
 	}
 }
 
 // fsmStats holds the counters behind Stats.
-type fsmStats struct{ entries, commands, reads, expired, expiredFields, evicted, panics, work atomic.Uint64 }
+type fsmStats struct{ entries, commands, reads, expired, expiredFields, evicted, panics, work, skippedRenewals atomic.Uint64 }
 
 // watermark is an applied index that can be waited on. It is safe for concurrent use.
 type watermark struct {

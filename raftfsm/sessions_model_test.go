@@ -33,6 +33,8 @@ type policyModel struct {
 	now                            int64
 	step                           int
 	tombstone, maxAge, maxPerOwner int64
+	touchAfter                     int64
+	skipped                        int // number of skipped renewals
 	keys, otherDB                  map[string]*modelKey
 	ended                          map[[2]string]modelTombstone // by key and owner
 	blocks                         map[string]int64             // the end of each owner's block
@@ -99,6 +101,25 @@ func (m *policyModel) setExpireTime(k *modelKey, expireTime int64) {
 	if k.expireTime = expireTime; k.owner != "" && m.maxAge > 0 {
 		k.expireTime = min(cmp.Or(expireTime, 1<<62), k.since+1000*m.maxAge)
 	}
+}
+
+// skips reports whether TOUCHAFTER skips a renewal of a live key.
+func (m *policyModel) skips(name string, expireTime int64) bool {
+	for of, ts := range m.ended {
+		if of[0] == name && m.inEffect(ts) {
+			return false
+		}
+	}
+
+	k := m.keys[name]
+	renewed := *k
+	m.setExpireTime(&renewed, expireTime)
+	gain := renewed.expireTime - k.expireTime
+	if k.expireTime == 0 || gain < 0 || gain >= 1000*m.touchAfter || gain >= (expireTime-m.now)/10 {
+		return false
+	}
+	m.skipped++
+	return true
 }
 
 // begin gives a key the owner in its value, and reports whether that starts a session.
@@ -190,20 +211,32 @@ func (r *policyRun) write() (line string, apply func()) {
 			}
 		}
 	}
+	user := []string{anonymous, unreadable, r.owner()}[min(r.rnd.IntN(12), 2)]
+	if k := m.keys[name]; k != nil && r.rnd.IntN(3) == 0 { // a renewal near the tolerance
+		user, expireTime = k.user, max(k.expireTime-200, r.now+1)+r.rnd.Int64N(1500)
+	}
+
 	switch n := r.rnd.IntN(16); {
 	case n == 0:
 		return "del " + name, func() { m.remove(name) }
 	case n == 1:
 		return "persist " + name, ifExists(func(k *modelKey) { m.setExpireTime(k, 0) })
 	case n == 2:
-		return fmt.Sprint("pexpireat ", name, " ", expireTime), ifExists(func(k *modelKey) { m.setExpireTime(k, expireTime) })
+		return fmt.Sprint("pexpireat ", name, " ", expireTime), ifExists(func(k *modelKey) {
+			if !m.skips(name, expireTime) {
+				m.setExpireTime(k, expireTime)
+			}
+		})
 	case n == 3 && name != other:
 		return "rename " + name + " " + other, ifExists(func(k *modelKey) { m.remove(name); m.set(other, k.user, k.expireTime) })
 	case n == 4 && name != other:
 		return "copy " + name + " " + other + " replace", ifExists(func(k *modelKey) { m.set(other, k.user, k.expireTime) })
 	}
-	user := []string{anonymous, unreadable, r.owner()}[min(r.rnd.IntN(12), 2)]
-	return fmt.Sprintf(`set %s {"u":%s} pxat %d`, name, user, expireTime), func() { m.set(name, user, expireTime) }
+	return fmt.Sprintf(`set %s {"u":%s} pxat %d`, name, user, expireTime), func() {
+		if k := m.find(name); k == nil || k.user != user || !m.skips(name, expireTime) {
+			m.set(name, user, expireTime)
+		}
+	}
 }
 
 // writes executes several writes separately, in a transaction, in a script, or in a script that
@@ -254,7 +287,9 @@ func (r *policyRun) maintain(scan bool) {
 func (r *policyRun) setPolicy(created bool) {
 	m, before := &r.m, r.m.maxAge
 	m.tombstone, m.maxAge, m.maxPerOwner = 3*r.rnd.Int64N(4), 4*r.rnd.Int64N(4), 3*r.rnd.Int64N(3)
-	r.do(fmt.Sprintf("session policy set p prefix s: owner @json/u tombstone %d maxage %d maxperowner %d", m.tombstone, m.maxAge, m.maxPerOwner))
+	m.touchAfter = r.rnd.Int64N(3)
+	r.do(fmt.Sprintf("session policy set p prefix s: owner @json/u tombstone %d maxage %d maxperowner %d touchafter %d",
+		m.tombstone, m.maxAge, m.maxPerOwner, m.touchAfter))
 	r.maintain(created || m.maxAge != 0 && (before == 0 || m.maxAge < before))
 }
 
@@ -370,5 +405,8 @@ func TestSessionPoliciesMatchModel(t *testing.T) {
 	for range 4000 {
 		r.step()
 		r.compare()
+	}
+	if r.m.skipped == 0 {
+		t.Error("no renewal was skipped")
 	}
 }

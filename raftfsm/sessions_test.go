@@ -33,6 +33,7 @@ func newPolicyLog(t *testing.T) *policyLog {
 	evicting := settings
 	evicting.Policy = "allkeys-random"
 	l.apply(raftfsm.EstablishEntry(l.now, "c1", evicting))
+	l.apply(raftfsm.LevelEntry(l.now))
 	l.submit(l.call(command.ShareUsers()...))
 	return l
 }
@@ -160,6 +161,31 @@ func TestPoliciesAreEnforcedAfterPromotion(t *testing.T) {
 	l.do(`set s:c {"u":2}; session revoke p 3`)
 	l.apply(raftfsm.SessionsEntry(l.now))
 	l.wantKeys("s:a 61000, s:b 61000")
+}
+
+// A skipped renewal does not abort a transaction that watches the key, whereas a stored one does.
+func TestWatchIgnoresSkippedRenewals(t *testing.T) {
+	l := newPolicyLog(t)
+	l.do(webPolicy + " touchafter 1; set s:a {} pxat 50000")
+	watched := []command.Watched{{Key: []byte("s:a")}}
+	l.nodes[0].store.View(l.now, 0, func(r *store.Reader) { watched[0].Version = r.Version(watched[0].Key) })
+
+	l.do("pexpireat s:a 50999")
+	l.submit(transaction(watched, l.calls("set first 1")...))
+	l.do("pexpireat s:a 51000")
+	l.submit(transaction(watched, l.calls("set second 1")...))
+	l.wantKeys("first, s:a 51000")
+}
+
+// A replicating cluster stores every renewal of its source, whatever its own policy allows.
+func TestReplicatedRenewalsAreNotSkipped(t *testing.T) {
+	l := newPolicyLog(t)
+	l.do(webPolicy + " touchafter 1")
+	following := &primacy.State{Phase: primacy.Following, Peer: primacy.Peer{Kind: primacy.Redis, Addr: "old:6379"}}
+	l.submitArgs(command.PrimacySet(following, &store.Import{}))
+
+	l.submitArgs(command.ImportStep(1, command.Progress{}, effects("set s:a {} pxat 50000", "pexpireat s:a 50001")...))
+	l.wantKeys("s:a 50001")
 }
 
 // newRestoreLog returns a log with three sessions that began at time 1000. Commands that are added

@@ -196,6 +196,48 @@ func (r *Reader) EachSession(p *session.Policy, owner []byte, fn func(s *session
 	}
 }
 
+// SkipsRenewals reports whether any policy has TOUCHAFTER in effect. Writes from an import source,
+// a primary cluster or a slot migration are never skipped, because they must reproduce the source.
+func (r *Reader) SkipsRenewals() bool {
+	sys := &r.store.sys
+	staging := r.tx != nil && r.tx.staging
+	return sys.Policies.SkipRenewals() && sys.Primacy.Writable() && !staging
+}
+
+// RecentlyRenewed returns the entry of key if its policy allows skipping a write that keeps the
+// value and sets the given expire time (ms), and nil otherwise. SkipsRenewals must be true. Unlike
+// Peek, it neither removes nor reports an expired key, so it behaves alike in View and Update.
+func (r *Reader) RecentlyRenewed(key []byte, expireTime int64) *Entry {
+	p := r.store.sys.Policies.For(r.db, aliasString(key))
+	if p == nil || p.TouchAfter == 0 {
+		return nil
+	}
+	e := r.keys().find(r.store.seeds.hash(key), key)
+	if e.header == nil || e.expireTime == 0 || e.anyExpired(r.now) || expireTime < e.expireTime {
+		return nil
+	}
+
+	// Even a write of the same value has other effects if the scan has yet to index or cap the key,
+	// or if a tombstone applies to the value.
+	t, id := r.store.sessions.find(p), session.IDOf(key)
+	ended, examined := t.HasAnyTombstone(id.WithSlot(e.key()), r.now)
+	r.SpendTime(sessionLookupWork + sessionHashWork*int64(len(key)) + waiterWork*int64(examined))
+	if t.State != session.Ready || ended {
+		return nil
+	}
+
+	// Only the extension that MAXAGE would grant counts. Otherwise, no renewal would be skipped if
+	// the application's TTL exceeds MAXAGE, although none has any effect.
+	granted := expireTime
+	if s, found := t.Session(session.Key{ID: id, Hash: e.hash}); found {
+		granted = p.Cap(s.Since, expireTime)
+	}
+	if extension := granted - e.expireTime; extension < 0 || extension >= p.Tolerance(expireTime-r.now) {
+		return nil
+	}
+	return r.handle(e)
+}
+
 // RevokeSessions ends the oldest sessions that r selects, up to session.MaxBatch of them, and
 // deletes their keys. It returns how many it ended and how many remain to be ended. r must name one
 // of System.Policies. The result is incomplete while that policy is indexing.

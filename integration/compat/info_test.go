@@ -184,7 +184,7 @@ var newerFields = []string{
 }
 
 // holdfastFields lists the fields that Holdfast adds to Redis's INFO sections.
-var holdfastFields = []string{"go_version", "node_id", "pending_output_bytes", "internal_errors", "memory_limit", "memory_limit_human"}
+var holdfastFields = []string{"go_version", "node_id", "pending_output_bytes", "internal_errors", "session_renewals_skipped", "memory_limit", "memory_limit_human"}
 
 // The metrics port serves health endpoints for load balancers, and metrics under the names that
 // Redis dashboards use. Every healthy node is live and ready, and exactly one is the leader.

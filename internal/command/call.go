@@ -11,7 +11,8 @@ import (
 
 // Call is a command with its arguments. It may come from a client, another node or the log.
 //
-// Every command that accesses the store runs through Read, ReadFrozen, Write or WriteQueued.
+// Every command that accesses the store runs through Read, ReadFrozen, SkipRenewal, Write or
+// WriteQueued.
 type Call struct {
 	Spec *Spec
 	DB   int      // selected database
@@ -157,7 +158,10 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 // apply runs the handler of a write, followed by the rules that apply to every write.
 func (c *Call) apply(tx *store.Tx, o Observer) resp.Value {
 	first := len(tx.Events())
-	reply := c.Spec.Do.Apply(tx, c.Args)
+	reply, skipped := c.skippedReply(&tx.Reader)
+	if !skipped {
+		reply = c.Spec.Do.Apply(tx, c.Args)
+	}
 	if tx.HasUnfinishedEdit() {
 		panic("command: a collection was edited but not stored") //nolint:forbidigo // a bug; the caller undoes the edit
 	}

@@ -126,6 +126,9 @@ func configure(tx *store.Tx, c *Configure) resp.Value {
 		changes = append(changes, store.UserRecord(u))
 	}
 	for _, p := range c.Policies {
+		if session.LevelOf(p.Options()) > tx.Level() {
+			return resp.Err(resp.ErrPolicyLevel)
+		}
 		if err := p.CheckShardable(); err != nil && tx.SlotMap() != nil {
 			return resp.Err(err)
 		}

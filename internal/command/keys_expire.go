@@ -81,7 +81,8 @@ func expireSpecs() []*Spec {
 	expiring := func(s Spec, number string, u timeUnit) *Spec {
 		s.Arity, s.Flags, s.Keys, s.Complexity = -3, FlagFast, oneKey(KeyRW|KeyUpdate), "O(1)"
 		s.Syntax = "key " + number + " [NX | XX | GT | LT]"
-		s.Do = Writes(parseExpire(s.Name, u), expire)
+		parse := parseExpire(s.Name, u)
+		s.Do = renews(parse, Writes(parse, expire))
 		return &s
 	}
 	return []*Spec{

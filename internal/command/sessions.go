@@ -38,7 +38,7 @@ func SessionSpecs() []*Spec {
 		{
 			Name: "policy", Arity: -3, Flags: FlagAdmin, Complexity: "O(1); existing keys are indexed in the background",
 			Summary: "Sets a session policy for the selected database, deletes a policy, or lists all policies.",
-			Syntax:  "<SET name " + scope + " TOMBSTONE seconds [MAXAGE seconds] [MAXPEROWNER count] | DEL name | LIST>",
+			Syntax:  "<SET name " + scope + " TOMBSTONE seconds [MAXAGE seconds] [MAXPEROWNER count] [TOUCHAFTER seconds] | DEL name | LIST>",
 			Do:      Replicates(parsePolicyCommand, func(tx *store.Tx, run policyCommand) resp.Value { return run(tx) }),
 		},
 		{
@@ -74,8 +74,12 @@ func parsePolicyCommand(args [][]byte) (policyCommand, error) {
 	case is(verb, "del") && len(args) == 4:
 		return func(tx *store.Tx) resp.Value { return deletePolicy(tx, string(args[3])) }, nil
 	case is(verb, "set") && len(args) > 3:
-		p, err := session.ParsePolicy(string(args[3]), policyOptions(args[4:]))
+		options := policyOptions(args[4:])
+		p, err := session.ParsePolicy(string(args[3]), options)
 		return func(tx *store.Tx) resp.Value {
+			if session.LevelOf(options) > tx.Level() {
+				return resp.Err(resp.ErrPolicyLevel)
+			}
 			p.DB = tx.DB()
 			return resp.ErrOr(setPolicy(tx, p), resp.OK)
 		}, err
@@ -124,7 +128,7 @@ func listPolicies(tx *store.Tx) resp.Value {
 	for _, s := range tx.SessionStats() {
 		tx.Spend(policyReplyWork)
 		p := s.Policy
-		list = append(list, resp.Map(
+		fields := []resp.Value{
 			name("name"), name(p.Name), name("db"), number(int64(p.DB)),
 			name("prefix"), name(p.Prefix), name("idlength"), number(p.IDLength), name("owner"), resp.Array(resp.BulkStrings(p.Paths())...),
 			name("tombstone"), number(p.Tombstone), name("maxage"), number(p.MaxAge), name("maxperowner"), number(p.MaxPerOwner),
@@ -132,7 +136,11 @@ func listPolicies(tx *store.Tx) resp.Value {
 			name("keys"), number(s.Keys), name("sessions"), number(s.Sessions), name("owners"), number(s.Owners),
 			name("unreadable"), number(s.Unreadable), name("tombstones"), number(s.Tombstones),
 			name("blocked"), number(s.Blocked), name("dropped"), number(s.Dropped),
-		))
+		}
+		if tx.Level() >= 2 {
+			fields = append(fields, name("touchafter"), number(p.TouchAfter))
+		}
+		list = append(list, resp.Map(fields...))
 	}
 	return resp.Array(list...)
 }
@@ -257,6 +265,15 @@ func RevokeReply(ended, remaining, unreadable int64) resp.Value {
 // transaction.
 func dryRunHandler() Handler {
 	h := Reads(parseDryRun, dryRun)
+	read := h.Read
+	h.Read = func(r *store.Reader, args [][]byte) resp.Value {
+		// Every node executes the reads of a write transaction, and must charge the same work.
+		if session.LevelOf(policyOptions(args[2:])) > r.Level() {
+			return resp.Err(resp.ErrPolicyLevel)
+		}
+		return read(r, args)
+	}
+
 	h.Frozen, h.FrozenMinKeys = frozenDryRun, 1
 	return alwaysHeavy(h)
 }

@@ -199,6 +199,8 @@ type Handler struct {
 	FrozenMinKeys int
 	// Apply modifies the state and returns the reply. It is set for RouteWrite and RouteReplicated.
 	Apply func(tx *store.Tx, args [][]byte) resp.Value
+	// renewal, if not nil, describes a call for the TOUCHAFTER option of session policies.
+	renewal func(args [][]byte) renewal
 	// Script runs a script, using sc to execute the script's commands. It is set instead of Read or
 	// Apply.
 	Script func(sc *ScriptContext, args [][]byte) resp.Value

@@ -125,7 +125,7 @@ func getExSpecs() []*Spec {
 			Name: "getex", Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "6.2.0", Complexity: "O(1)",
 			Summary: "Returns the string stored at a key and optionally sets or removes its TTL.",
 			Syntax:  "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
-			Do:      writesKey(store.TypeString, parseGetEx, getEx),
+			Do:      renews(parseGetEx, writesKey(store.TypeString, parseGetEx, getEx)),
 		},
 	}
 }

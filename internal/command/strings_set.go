@@ -11,13 +11,14 @@ import (
 
 func setSpecs() []*Spec {
 	const perKey = "O(N) in the number of keys"
+	parseSeconds, parseMillis := parseSetEx("setex", ttlSeconds), parseSetEx("psetex", ttlMillis)
 	return []*Spec{
 		{
 			Name: "set", Arity: -3, Flags: FlagDenyOOM, Since: "1.0.0", Complexity: "O(1)",
 			Keys:    []Keys{{Flags: KeyRW | KeyAccess | KeyUpdate | KeyVariableFlags, First: 1, Step: 1, Vary: setKeyFlags}},
 			Summary: "Sets the string value of a key, optionally with a TTL or only if a condition holds.",
 			Syntax:  "key value [NX | XX | " + comparisonSyntax + "] [GET] " + setExpirySyntax,
-			Do:      Writes(parseSet, set),
+			Do:      renews(parseSet, Writes(parseSet, set)),
 		},
 		{
 			Name: "setnx", Arity: 3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyOW | KeyInsert), Since: "1.0.0", Complexity: "O(1)",
@@ -27,12 +28,12 @@ func setSpecs() []*Spec {
 		{
 			Name: "setex", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.0.0", Complexity: "O(1)",
 			Summary: "Sets a string value with a TTL in seconds.", Syntax: "key seconds value",
-			Do: Writes(parseSetEx("setex", ttlSeconds), set),
+			Do: renews(parseSeconds, Writes(parseSeconds, set)),
 		},
 		{
 			Name: "psetex", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0", Complexity: "O(1)",
 			Summary: "Sets a string value with a TTL in milliseconds.", Syntax: "key milliseconds value",
-			Do: Writes(parseSetEx("psetex", ttlMillis), set),
+			Do: renews(parseMillis, Writes(parseMillis, set)),
 		},
 		{
 			Name: "getset", Arity: 3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "1.0.0",

@@ -27,7 +27,7 @@ const (
 	MaxBatch = 1000
 	// MaxOwnerPaths is the number of times that OWNER may be given.
 	MaxOwnerPaths = 4
-	// MaxSeconds is the highest value of TOMBSTONE, MAXAGE and BLOCK.
+	// MaxSeconds is the highest value of TOMBSTONE, MAXAGE, TOUCHAFTER and BLOCK.
 	MaxSeconds = 10 * 365 * 24 * 60 * 60
 
 	maxName    = 64
@@ -81,6 +81,7 @@ type Policy struct {
 	Tombstone   int64 // in seconds
 	MaxAge      int64 // in seconds
 	MaxPerOwner int64
+	TouchAfter  int64 // in seconds
 }
 
 // Cap returns the expire time that the policy allows for a session that began at since and would
@@ -91,6 +92,13 @@ func (p *Policy) Cap(since, expireTime int64) int64 {
 	}
 	return expireTime
 }
+
+// toleranceShare is the inverse of the share of its TTL by which a key may expire early.
+const toleranceShare = 10
+
+// Tolerance returns the smallest extension that is not skipped if a renewal requests the given TTL.
+// Both are in ms.
+func (p *Policy) Tolerance(ttl int64) int64 { return min(p.TouchAfter*1000, ttl/toleranceShare) }
 
 // CheckShardable returns an error if a sharded cluster cannot enforce p, because a rule would
 // relate keys on different shards.
@@ -112,12 +120,24 @@ const (
 	optTombstone   = "TOMBSTONE"
 	optMaxAge      = "MAXAGE"
 	optMaxPerOwner = "MAXPEROWNER"
+	optTouchAfter  = "TOUCHAFTER"
 )
 
-var optionNames = []string{optPrefix, optIDLength, optOwner, optTombstone, optMaxAge, optMaxPerOwner}
+var optionNames = []string{optPrefix, optIDLength, optOwner, optTombstone, optMaxAge, optMaxPerOwner, optTouchAfter}
 
 // MaxOptions is the largest valid number of option names and values.
-const MaxOptions = 2 * (5 + MaxOwnerPaths)
+const MaxOptions = 2 * (6 + MaxOwnerPaths)
+
+// LevelOf returns the lowest apply level at which all nodes can parse the given options. It takes
+// the options rather than a Policy because release 0.1.0 rejects even TOUCHAFTER 0.
+func LevelOf(options []string) int {
+	for pair := range slices.Chunk(options, 2) {
+		if strings.EqualFold(pair[0], optTouchAfter) {
+			return 2
+		}
+	}
+	return 1
+}
 
 // ParsePolicy parses a policy's name and its options as they appear in SESSION POLICY SET. The
 // result is for database 0. Errors are meant for operators.
@@ -185,6 +205,8 @@ func (p *Policy) set(option, value string) (err error) {
 		p.MaxAge, err = parseUpTo(MaxSeconds, value)
 	case optMaxPerOwner:
 		p.MaxPerOwner, err = parseUpTo(MaxBatch, value)
+	case optTouchAfter:
+		p.TouchAfter, err = parseUpTo(MaxSeconds, value)
 	}
 	return err
 }
@@ -212,6 +234,7 @@ func (p *Policy) Options() []string {
 	number(optTombstone, p.Tombstone)
 	number(optMaxAge, p.MaxAge)
 	number(optMaxPerOwner, p.MaxPerOwner)
+	number(optTouchAfter, p.TouchAfter)
 	return options
 }
 
@@ -263,6 +286,11 @@ func (list Policies) Find(name string) *Policy {
 // For returns the policy that applies to a key, or nil.
 func (list Policies) For(db int, key string) *Policy {
 	return list.first(func(p *Policy) bool { return p.DB == db && p.Matches(key) })
+}
+
+// SkipRenewals reports whether any of the policies has TOUCHAFTER.
+func (list Policies) SkipRenewals() bool {
+	return slices.ContainsFunc(list, func(p *Policy) bool { return p.TouchAfter != 0 })
 }
 
 func (list Policies) first(match func(p *Policy) bool) *Policy {

@@ -117,6 +117,9 @@ func (r *report) stats() {
 	}
 	r.line("client_output_buffer_limit_disconnections", st.Closed.TooSlow)
 	r.line("internal_errors", st.Panics)
+	if !s.Sentinel {
+		r.line("session_renewals_skipped", r.node().SkippedRenewals)
+	}
 }
 
 // removals writes the counts of expired and evicted data.

@@ -70,15 +70,16 @@ type Source interface {
 
 // Info holds the INFO values that the node, rather than the server, provides.
 type Info struct {
-	Store         store.Stats
-	Expired       int64 // keys expired since startup
-	ExpiredFields int64 // hash fields expired since startup
-	Evicted       int64 // keys evicted since startup
-	Memory        MemoryLimits
-	Loading       Loading // zero unless the node is loading
-	Raft          []config.Setting
-	TLS           []config.Setting
-	Extra         []config.Setting // additional fields of the Server section
+	Store           store.Stats
+	Expired         int64 // keys expired since startup
+	ExpiredFields   int64 // hash fields expired since startup
+	Evicted         int64 // keys evicted since startup
+	SkippedRenewals int64 // renewals answered without a log entry since startup
+	Memory          MemoryLimits
+	Loading         Loading // zero unless the node is loading
+	Raft            []config.Setting
+	TLS             []config.Setting
+	Extra           []config.Setting // additional fields of the Server section
 	// Sentinel returns the Sentinel section, including its heading, for TLS or plaintext clients.
 	Sentinel func(tls bool) string
 }

@@ -114,6 +114,7 @@ var metrics = []metric{
 	{"holdfast_proposal_timeouts_total", "Proposed entries that timed out in Raft.", counter, func(s *sample) float64 { return float64(s.proposer.Timeouts) }},
 	{"holdfast_proposal_queue_length", "Command batches waiting to be proposed to Raft.", gauge, func(s *sample) float64 { return float64(s.proposer.Queued) }},
 	{"holdfast_proposals_in_flight", "Proposed entries that are not committed yet.", gauge, func(s *sample) float64 { return float64(s.proposer.InFlight) }},
+	{"holdfast_session_renewals_skipped_total", "Renewals of a TTL that this node answered without writing to the log, because of a session policy's TOUCHAFTER.", counter, func(s *sample) float64 { return float64(s.fsm.SkippedRenewals) }},
 	{"holdfast_ticks_total", "Log entries proposed to remove expired keys.", counter, func(s *sample) float64 { return float64(s.proposer.Ticks) }},
 	{"holdfast_tls_handshakes_failed_total", "Failed TLS handshakes on the data and Sentinel ports.", counter, func(s *sample) float64 { return float64(s.cfg.FailedHandshakes()) }},
 	{"holdfast_sentinel_connected_clients", "Clients connected to the Sentinel port.", gauge, func(s *sample) float64 { return float64(s.sentinel.Connected) }},

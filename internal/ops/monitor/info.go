@@ -19,13 +19,14 @@ func (m *Monitor) Info() infoapi.Info {
 	v, stats, c := m.cfg.Raft.View(), m.cfg.FSM.Stats(), m.cfg.Settings.Config()
 	current := m.storeStats()
 	info := infoapi.Info{
-		Store:         current.stats,
-		Expired:       int64(stats.Expired),
-		ExpiredFields: int64(stats.ExpiredFields),
-		Evicted:       int64(stats.Evicted),
-		Memory:        infoapi.MemoryLimits{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: m.cfg.Memory.Limit()},
-		Raft:          m.raftLines(&v, current.digest),
-		TLS:           tlsInfo(m.cfg.Certs),
+		Store:           current.stats,
+		Expired:         int64(stats.Expired),
+		ExpiredFields:   int64(stats.ExpiredFields),
+		Evicted:         int64(stats.Evicted),
+		SkippedRenewals: int64(stats.SkippedRenewals),
+		Memory:          infoapi.MemoryLimits{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: m.cfg.Memory.Limit()},
+		Raft:            m.raftLines(&v, current.digest),
+		TLS:             tlsInfo(m.cfg.Certs),
 	}
 	if m.cfg.Reconciler.Differing() != "" {
 		info.Extra = append(info.Extra, config.Setting{Name: "settings_differ_from_cluster", Value: "1"})
