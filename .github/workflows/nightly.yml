@@ -34,6 +34,17 @@ jobs:
       - uses: actions/checkout@v5
         with: {fetch-depth: 0, persist-credentials: false}
       - run: make test-full PART=${{ matrix.part }}
+  bench-latency:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container: # as for test-full
+      image: golang:1.26-bookworm
+      options: --privileged
+      env: {GIT_CONFIG_COUNT: 1, GIT_CONFIG_KEY_0: safe.directory, GIT_CONFIG_VALUE_0: "*"}
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - run: make bench-latency
   kubernetes:
     runs-on: ubuntu-latest # provides kind and kubectl
     timeout-minutes: 60
