@@ -140,7 +140,7 @@ BENCH ?= .
 BENCHCOUNT ?= 6
 REF ?= HEAD
 
-bench: install-base install-oracles ## run the Go benchmarks, then compare Holdfast with Redis and Valkey and update docs/performance.md
+bench: install-base install-libraries install-oracles ## run the Go benchmarks, then compare Holdfast with Redis and Valkey and update docs/performance.md
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
 	HOLDFAST_FULL=1 $(GO) run ./integration/bench all -save
 

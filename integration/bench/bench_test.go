@@ -62,13 +62,14 @@ func TestOptions(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{
 		"speed", "memory,", "memory -scale 0", "memory -rounds -1", "memory now", "-commands DEL", "-systems etcd",
-		"-save -systems holdfast", "-save -before old", "all -save -commands SET", "sessions -save -kill=false",
+		"-save -systems holdfast", "-save -before old", "throughput -save -commands SET", "sessions -save -kill=false",
+		"sessions -save -p99 0", "-save -scale 0.5", "-save -scenarios pool", "-scenarios busy",
 	} {
 		if _, _, err := parse(strings.Fields(args), io.Discard); err == nil {
 			t.Errorf("%s was accepted", args)
 		}
 	}
-	for args, want := range map[string]int{"": 1, "all -save": len(sections()) - 1, "shards": 1, "-save -commands SET": 1, "network,latency -delays 500us": 2} {
+	for args, want := range map[string]int{"": 1, "all -save": len(sections()) - 1, "shards": 1, "-scenarios idle,pool": 1, "network,latency -delays 500us": 2} {
 		if chosen, _, err := parse(strings.Fields(args), io.Discard); err != nil || len(chosen) != want {
 			t.Errorf("%q selects %d sections, %v; want %d", args, len(chosen), err, want)
 		}

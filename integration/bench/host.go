@@ -8,7 +8,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // host implements enough of testing.TB to use the testkit helpers outside a test. It is not safe
@@ -89,6 +92,15 @@ func (h *host) close() {
 		f := h.cleanups[last]
 		h.cleanups = h.cleanups[:last]
 		f()
+	}
+}
+
+// run runs a program to completion, and calls Fatal if the program fails.
+func (h *host) run(program string, args ...string) {
+	cmd := exec.CommandContext(h.Context(), program, args...) //nolint:gosec // a system tool or the binary under test
+	testkit.KillWithParent(cmd)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		h.Fatalf("%v: %v: %s", cmd, err, out)
 	}
 }
 

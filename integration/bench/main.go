@@ -3,9 +3,10 @@
 // Command bench compares Holdfast with Redis and Valkey on the local machine.
 //
 // Each section of docs/performance.md has a subcommand that measures it and prints its tables:
-// throughput (the default), latency, network, sessions, growth, memory, failover and partition.
-// Several can be joined with commas, and "all" stands for all of them. With -save, the results
-// replace those in docs/benchmarks, and the documentation is regenerated:
+// views (the default), throughput, latency, network, sessions, growth, memory, failover and
+// partition. Several can be joined with commas, and "all" stands for all of them. With -save, the
+// results replace those in docs/benchmarks even if checks have failed, and the documentation is
+// regenerated:
 //
 //	HOLDFAST_FULL=1 go run ./integration/bench all -save
 //
@@ -15,7 +16,8 @@
 //
 // Flags select part of a section, or add an earlier build to the comparison:
 //
-//	go run ./integration/bench -commands SET,ZADD -systems holdfast,redis -before old/holdfast
+//	go run ./integration/bench views -scenarios idle,pool,shared -binary old/holdfast
+//	go run ./integration/bench throughput -commands SET -systems holdfast -before old/holdfast
 //	go run ./integration/bench network -delays 2ms -connections 50 -systems holdfast
 package main
 
@@ -46,6 +48,7 @@ type section struct {
 
 func sections() []section {
 	return []section{
+		{"views", 10 * time.Second, 0, measureViews},
 		{"throughput", 10 * time.Second, 3, measureThroughput},
 		{"latency", 10 * time.Second, 3, measureLatency},
 		{"network", 10 * time.Second, 1, measureNetwork},
@@ -90,6 +93,10 @@ func execute(args []string, out, progress io.Writer) error {
 	if len(args) == 2 && args[0] == sandboxed {
 		return runTask(args[1], out, progress)
 	}
+	if len(args) == 3 && args[0] == volumeServer {
+		return serveVolume(args[1], args[2])
+	}
+
 	chosen, o, err := parse(args, progress)
 	if err != nil {
 		return err
@@ -100,7 +107,7 @@ func execute(args []string, out, progress io.Writer) error {
 // parse parses an optional comma-separated list of sections, followed by flags.
 func parse(args []string, progress io.Writer) (chosen []section, o options, err error) {
 	if len(args) == 0 || strings.HasPrefix(args[0], "-") {
-		args = append([]string{"throughput"}, args...)
+		args = append([]string{"views"}, args...)
 	}
 	for name := range strings.SplitSeq(args[0], ",") {
 		matching := slices.DeleteFunc(sections(), func(s section) bool { return name != s.name && (name != "all" || s.measure == nil) })
@@ -117,8 +124,8 @@ func parse(args []string, progress io.Writer) (chosen []section, o options, err 
 		return nil, o, errors.New("-duration, -rounds and -scale must be positive, and no arguments are allowed")
 	}
 	flags.Visit(func(f *flag.Flag) {
-		harmless := slices.Contains([]string{"save", "binary", "duration", "rounds", "scale", "p99"}, f.Name)
-		if o.save && !harmless && (f.Name != "commands" || args[0] != "throughput") {
+		harmless := slices.Contains([]string{"save", "binary", "duration", "rounds"}, f.Name)
+		if o.save && !harmless {
 			err = fmt.Errorf("-save cannot be combined with -%s", f.Name)
 		}
 	})
@@ -138,6 +145,7 @@ func (o *options) flags() *flag.FlagSet {
 	flags.BoolVar(&o.save, "save", false, "save the results in docs/benchmarks and regenerate the tables and charts")
 	for name, valid := range map[string][]string{
 		"systems": systemNames(), "commands": commandNames(), "pipelines": {"1", "16"}, "connections": {"1", "50"}, "delays": {"500µs", "2ms"},
+		"scenarios": scenarioNames(),
 	} {
 		flags.Func(name, "comma-separated list of "+name+" to measure, from: "+strings.Join(valid, ", "), func(s string) error {
 			o.only[name] = strings.Split(strings.ReplaceAll(s, "0us", "0µs"), ",")
@@ -149,7 +157,7 @@ func (o *options) flags() *flag.FlagSet {
 }
 
 // runSections measures each section and prints its tables. A section that fails does not stop the
-// others, and its saved results stay as they are.
+// others.
 func runSections(chosen []section, o options, out io.Writer) error {
 	err := withHost(o.progress, func(h *host) {
 		if o.binary == "" {
@@ -184,10 +192,7 @@ func (s section) run(o options, out io.Writer) error {
 	if s.measure == nil {
 		return measureShards(o, out)
 	}
-	results, err := s.measure(o)
-	if err != nil {
-		return err
-	}
+
 	run := page.Run{
 		Date: time.Now().UTC().Format(time.DateOnly), Baseline: baseline().String(), Scale: o.scale,
 		Machine: fmt.Sprintf("%s/%s with %d CPUs", runtime.GOOS, runtime.GOARCH, runtime.NumCPU()),
@@ -198,20 +203,21 @@ func (s section) run(o options, out io.Writer) error {
 	if s.rounds > 0 {
 		run.Rounds = o.rounds
 	}
+	if err := run.CheckLength(s.name); err != nil && o.save {
+		return fmt.Errorf("cannot save a trial run: %w", err)
+	}
+
+	results, err := s.measure(o)
+	if err != nil {
+		run.Aborted = err.Error()
+	}
 	results.Runs = map[string]page.Run{s.name: run}
-	if _, err := io.WriteString(out, results.Tables()); err != nil {
-		return err
+
+	if err == nil {
+		_, err = io.WriteString(out, results.Tables())
 	}
-	if !o.save {
-		for _, why := range results.Objections() {
-			fmt.Fprintln(o.progress, "warning:", why)
-		}
-		return results.Failure()
+	if o.save {
+		err = errors.Join(err, page.Save(testkit.Root(), s.name, results))
 	}
-	if len(o.only) > 0 {
-		if results, err = page.Amend(testkit.Root(), results); err != nil {
-			return fmt.Errorf("-save with -commands requires unpublished results to amend: %w", err)
-		}
-	}
-	return page.Save(testkit.Root(), s.name, results)
+	return errors.Join(err, results.Failure())
 }

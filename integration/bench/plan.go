@@ -52,12 +52,9 @@ func (p *plan) measure() ([]page.Load, error) {
 				continue
 			}
 			what := fmt.Sprintf("round %d  %-32v %-32s", round+1, j.Workload, j.System.Label)
-			err := p.try(&j)
-			if err != nil { // a cluster can lose its master on a busy machine
-				fmt.Fprintf(p.progress, "%s retrying: %v\n", what, err)
-				err = p.try(&j)
-			}
-			if err != nil { // the other results are still worth having
+			if err := p.take(&j); err != nil {
+				// The round is not repeated, because that would hide the failure.
+				fmt.Fprintf(p.progress, "%s %v\n", what, err)
 				loads[i].Problem = err.Error()
 				continue
 			}
@@ -69,7 +66,7 @@ func (p *plan) measure() ([]page.Load, error) {
 	return loads, nil
 }
 
-func (p *plan) try(j *job) error {
+func (p *plan) take(j *job) error {
 	if j.Delay > 0 {
 		return sandbox(p.progress, task{Job: j})
 	}
@@ -109,7 +106,8 @@ func measureLatency(o options) (r page.Results, err error) {
 	}
 	p := plan{options: o}
 	p.add(workload("SET", 0), holdfast)
-	if r.Latency, err = p.measure(); err != nil || r.Failure() != nil {
+	r.Latency, err = p.measure()
+	if err != nil || slices.ContainsFunc(r.Latency, func(l page.Load) bool { return len(l.Rounds) == 0 }) {
 		return r, err
 	}
 	p.jobs = nil
@@ -129,7 +127,7 @@ func measureNetwork(o options) (r page.Results, err error) {
 	for _, delay := range []int64{500, 2000} {
 		for _, shape := range [][2]int{{1, 1}, {page.Connections, 1}, {page.Connections, 16}} {
 			p.add(page.Workload{Command: "SET", Connections: shape[0], Pipeline: shape[1], Delay: delay}, holdfast, durable, redis)
-			p.add(page.Workload{Command: "GET", Connections: shape[0], Pipeline: shape[1], Delay: delay}, holdfast, leased, redis)
+			p.add(page.Workload{Command: "GET", Connections: shape[0], Pipeline: shape[1], Delay: delay}, holdfast, quorum, redis)
 		}
 	}
 	r.Network, err = p.measure()

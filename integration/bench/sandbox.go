@@ -20,6 +20,7 @@ const sandboxed = "sandboxed"
 type task struct {
 	Trial *trial
 	Job   *job
+	Zones *zones
 }
 
 // sandbox runs t in a child process.
@@ -47,9 +48,12 @@ func runTask(request string, out, progress io.Writer) error {
 		var t task
 		h.must(json.Unmarshal([]byte(request), &t))
 		testkit.EnterSandbox(h)
-		if t.Trial != nil {
+		switch {
+		case t.Trial != nil:
 			t.Trial.run(h)
-		} else {
+		case t.Zones != nil:
+			t.Zones.run(h)
+		default:
 			t.Job.run(h)
 		}
 		h.must(json.NewEncoder(out).Encode(t))

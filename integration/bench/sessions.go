@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -34,11 +33,11 @@ func (o *sessionOptions) register(flags *flag.FlagSet) {
 	flags.BoolVar(&o.load.Kill, "kill", true, "sessions: kill -9 the master 40% into the run")
 	flags.StringVar((*string)(&o.load.Handover), "handover", string(sessions.HandoverTransfer), fmt.Sprint("sessions: how to replace the master 60% into the run, one of ", sessions.Handovers()))
 	flags.Uint64Var(&o.load.Seed, "seed", 1, "sessions: random seed")
-	flags.DurationVar(&o.p99, "p99", 10*time.Millisecond, "sessions: p99 latency limit for reads and writes, excluding disk stalls and the first second after a kill; 0 disables the check")
+	flags.DurationVar(&o.p99, "p99", 10*time.Millisecond, "sessions: p99 latency limit for reads and writes, excluding the first second after a kill; 0 disables the check")
 }
 
 // measureSessions runs the session workload against a new three-node cluster and prints the report.
-// It returns an error that lists the failed checks, if any.
+// The results include the checks that have failed.
 func measureSessions(o options) (r page.Results, err error) {
 	load := o.sessions.load
 	load.Duration, load.Sessions, load.Progress = o.duration, o.scaled(load.Sessions), o.progress
@@ -52,9 +51,8 @@ func measureSessions(o options) (r page.Results, err error) {
 		report, err := sessions.Run(h.Context(), testkit.StartCluster(h, testkit.ClusterOptions{Path: o.binary, Args: o.args}), load)
 		h.must(err)
 		h.must(report.Write(o.progress))
-		if failures := report.Failures(sessions.Limits{P99: o.sessions.p99, Answered: minAnswered}); len(failures) > 0 {
-			h.Fatal(strings.Join(failures, "\n"))
-		}
+
+		r.SessionFailures = report.Failures(sessions.Limits{P99: o.sessions.p99, Answered: minAnswered})
 		report.Latencies(func(name string, l *hdrhistogram.Histogram) {
 			micros := [...]int64{l.ValueAtQuantile(50), l.ValueAtQuantile(99), l.ValueAtQuantile(99.9), l.Max()}
 			r.Sessions = append(r.Sessions, page.Percentiles{Name: name, Commands: l.TotalCount(), Micros: micros})

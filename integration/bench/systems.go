@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"fmt"
 	"net"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +20,7 @@ import (
 const (
 	holdfast      = "holdfast"
 	before        = "holdfast-before"
-	leased        = "holdfast-lease"
+	quorum        = "holdfast-quorum"
 	withStandby   = "holdfast-standby"
 	holdfastCheck = "holdfast-crosscheck"
 	redis         = "redis"
@@ -32,7 +31,7 @@ const (
 )
 
 func systemNames() []string {
-	return []string{holdfast, leased, withStandby, holdfastCheck, redis, rewrites, durable, redisCheck, valkey}
+	return []string{holdfast, quorum, withStandby, holdfastCheck, redis, rewrites, durable, redisCheck, valkey}
 }
 
 // nodes is the number of servers in each system: a master and two replicas.
@@ -56,8 +55,8 @@ func (o options) system(name string) system {
 	switch name {
 	case before:
 		ours.Label, ours.Path = ours.Label+page.Before, o.before
-	case leased:
-		ours.Label, ours.Args = ours.Label+page.WithLease, append(slices.Clone(o.args), "--read-mode", "lease")
+	case quorum:
+		ours.Label, ours.Args = ours.Label+page.WithQuorum, append(slices.Clone(o.args), "--read-mode", "quorum")
 	case withStandby:
 		ours.Label, ours.Standby = ours.Label+page.WithStandby, true
 	case holdfastCheck:
@@ -122,10 +121,7 @@ func (s system) start(h *host, network *testkit.Network) (r running) {
 		// The standby has only one node, because it takes CPU time from the primary cluster that it
 		// would not take in another data center.
 		standby := testkit.StartCluster(h, testkit.ClusterOptions{Size: 1, Path: s.Path}).Nodes[0]
-		cmd := exec.CommandContext(h.Context(), s.Path, "standby", "start", "--from", r.addrs[r.master], "--server", standby.Addr()) //nolint:gosec // the path comes from a flag
-		if out, err := cmd.CombinedOutput(); err != nil {
-			h.Fatalf("holdfast standby start: %v: %s", err, out)
-		}
+		h.run(s.Path, "standby", "start", "--from", r.addrs[r.master], "--server", standby.Addr())
 	}
 	return r
 }

@@ -1,16 +1,21 @@
 package page
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 )
 
-// The conditions under which results may be published.
+// A shorter run is a trial, and cannot be saved.
 const (
 	minSeconds = 10
 	minRounds  = 3
+)
+
+// The conditions under which results are plausible.
+const (
 	// A system is clearly faster than another if its slowest round exceeds the other's fastest
 	// round by this factor.
 	noise = 1.1
@@ -21,26 +26,53 @@ const (
 	minGeneratorShare    = 0.8 // of redis-benchmark
 )
 
-// Objections returns the reasons why the results must not be published, if there are any.
-func (r Results) Objections() (list []string) {
-	for _, name := range slices.Sorted(maps.Keys(r.Runs)) {
-		switch run := r.Runs[name]; {
-		case run.Scale < 1:
-			list = append(list, name+": -scale is less than 1")
-		case run.Seconds > 0 && run.Seconds < minSeconds:
-			list = append(list, fmt.Sprintf("%s: the measurements are shorter than %d s", name, minSeconds))
-		case run.Rounds > 0 && run.Rounds < minRounds && name != "network":
-			list = append(list, fmt.Sprintf("%s: there are fewer than %d rounds", name, minRounds))
-		}
+// CheckLength returns an error if a run of the named section is too short to be published. That
+// depends only on the settings, never on the results.
+func (r Run) CheckLength(section string) error {
+	switch {
+	case r.Seconds > 0 && r.Seconds < minSeconds:
+		return fmt.Errorf("the measurements are shorter than %d s", minSeconds)
+	case r.Rounds > 0 && r.Rounds < minRounds && section != "network":
+		return fmt.Errorf("there are fewer than %d rounds", minRounds)
 	}
-	for _, loads := range [][]Load{r.Throughput, r.Latency, r.Network} {
-		for _, l := range loads {
-			if why := l.objection(loads); why != "" {
-				list = append(list, fmt.Sprintf("%s, %v: %s", l.System, l.Workload, why))
-			}
+	return nil
+}
+
+// loads returns the results of a section that measures workloads, or nil for any other section.
+func (r Results) loads(section string) []Load {
+	return map[string][]Load{"throughput": r.Throughput, "latency": r.Latency, "network": r.Network}[section]
+}
+
+// failures returns the measurements and checks of a section that have failed.
+func (r Results) failures(section string) (list []string) {
+	switch section {
+	case "sessions":
+		list = slices.Clone(r.SessionFailures)
+	case "views":
+		for _, v := range filter(r.Views, func(v Views) bool { return v.Problem != "" }) {
+			list = append(list, v.Label+": "+v.Problem)
+		}
+	default:
+		for _, l := range filter(r.loads(section), func(l Load) bool { return l.Problem != "" }) {
+			list = append(list, fmt.Sprintf("%s, %v: %s", l.System, l.Workload, l.Problem))
 		}
 	}
 	return list
+}
+
+// caveats returns a Markdown list of a section's failures and implausible results, or "".
+func (r Results) caveats(section string) string {
+	list, loads := r.failures(section), r.loads(section)
+	for _, l := range loads {
+		if why := l.objection(loads); why != "" {
+			list = append(list, fmt.Sprintf("%s, %v: %s", l.System, l.Workload, why))
+		}
+	}
+
+	if len(list) == 0 {
+		return ""
+	}
+	return "\n**Problems in this run:**\n\n- " + strings.Join(list, "\n- ") + "\n"
 }
 
 // objection returns the reason why l is implausible next to the other results, or "".
@@ -50,8 +82,8 @@ func (l Load) objection(loads []Load) string {
 		return ratio(max(r.PerSecond-s.median, s.median-r.PerSecond), s.median) <= nearMedian
 	})
 	switch {
-	case l.Problem != "":
-		return l.Problem
+	case len(l.Rounds) == 0:
+		return "" // listed as a failure
 	case 2*len(near) <= len(l.Rounds) || s.high > maxRange*s.low:
 		return fmt.Sprintf("the rounds range from %s to %s per second", count(s.low), count(s.high))
 	}
@@ -75,10 +107,13 @@ func (l Load) objection(loads []Load) string {
 	return ""
 }
 
-// Failure returns an error if a measurement has failed.
+// Failure returns an error if a measurement or a check has failed.
 func (r Results) Failure() error {
-	if l := find(slices.Concat(r.Throughput, r.Latency, r.Network), func(l Load) bool { return l.Problem != "" }); l.Problem != "" {
-		return fmt.Errorf("%s, %v: %s", l.System, l.Workload, l.Problem)
+	var errs []error
+	for _, section := range slices.Sorted(maps.Keys(r.Runs)) {
+		for _, text := range r.failures(section) {
+			errs = append(errs, errors.New(text))
+		}
 	}
-	return nil
+	return errors.Join(errs...)
 }

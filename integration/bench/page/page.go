@@ -30,6 +30,7 @@ type Run struct {
 	Scale    float64 `json:"scale"`             // below 1 for a trial run with reduced sizes
 	Seconds  float64 `json:"seconds,omitempty"` // duration of each measurement
 	Rounds   int     `json:"rounds,omitempty"`
+	Aborted  string  `json:"aborted,omitempty"` // the error that ended the run early
 }
 
 // String returns a one-line description of the run.
@@ -56,11 +57,12 @@ type output struct {
 func (r Results) generate() output {
 	o := output{map[string]string{}, map[string]chart{}}
 	for name, add := range map[string]func(output, Run){
-		"throughput": r.throughput, "latency": r.latency, "network": r.network, "sessions": r.sessions,
+		"views": r.views, "throughput": r.throughput, "latency": r.latency, "network": r.network, "sessions": r.sessions,
 		"growth": r.growth, "memory": r.memory, "failover": r.failover, "partition": r.partition,
 	} {
 		if run, ok := r.Runs[name]; ok {
 			add(o, run)
+			o.tables[name] += r.caveats(name)
 		}
 	}
 	return o
@@ -78,10 +80,17 @@ func (r Results) Tables() string {
 	return b.String()
 }
 
-// Save replaces the saved results of a section in the repository at root, and regenerates the
-// documentation. If there are Objections to the results, Save only keeps them for Amend, and
-// returns an error.
+// Save adds a run of a section to the history in the repository at root. Unless the run was
+// aborted, Save also makes it the section's current results, however poor they are, and regenerates
+// the documentation.
 func Save(root, section string, r Results) error {
+	if err := appendHistory(root, r); err != nil {
+		return err
+	}
+	if r.Runs[section].Aborted != "" {
+		return nil
+	}
+
 	text, err := json.MarshalIndent(r, "", " ")
 	if err != nil {
 		return err
@@ -89,36 +98,22 @@ func Save(root, section string, r Results) error {
 	// Put each innermost object on one line, so that a row of results is a line of the file.
 	text = regexp.MustCompile(`\{[^{}]*\}`).ReplaceAllFunc(text, func(row []byte) []byte { return bytes.Join(bytes.Fields(row), []byte(" ")) })
 	text = append(text, '\n')
-	refused := filepath.Join(root, resultsDir, section+refusedSuffix)
-	if list := r.Objections(); len(list) > 0 {
-		return errors.Join(fmt.Errorf("results kept in %s, but not published:\n%s", refused, strings.Join(list, "\n")), replaceFile(refused, text))
-	}
 	if err := replaceFile(filepath.Join(root, resultsDir, section+".json"), text); err != nil {
 		return err
 	}
-	_ = os.Remove(refused) // usually does not exist
 	return Update(root)
 }
 
-// refusedSuffix ends the name of a file with results that Save has refused to publish.
-const refusedSuffix = ".refused"
+// historyFile has one line for every saved run, so that repeating a run does not hide the first.
+const historyFile = resultsDir + "/history.jsonl"
 
-// Amend returns the throughput results that Save last refused, updated with those in r.
-func Amend(root string, r Results) (Results, error) {
-	var old Results
-	if err := old.read(filepath.Join(root, resultsDir, "throughput"+refusedSuffix)); err != nil {
-		return r, err
+func appendHistory(root string, r Results) error {
+	file, err := os.OpenFile(filepath.Join(root, historyFile), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644) //nolint:gosec // documentation is public
+	if err != nil {
+		return err
 	}
-	run := old.Runs["throughput"]
-	if run.Date = r.Runs["throughput"].Date; run != r.Runs["throughput"] {
-		return r, errors.New("the refused results were measured with other settings; measure all commands")
-	}
-	for i, l := range old.Throughput {
-		if again := lookup(r.Throughput, l.System, l.Workload); again.System != "" {
-			old.Throughput[i] = again
-		}
-	}
-	return old, nil
+	err = json.NewEncoder(file).Encode(r)
+	return errors.Join(err, file.Close())
 }
 
 // Update regenerates the documentation in the repository at root from the saved results.

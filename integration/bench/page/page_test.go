@@ -61,10 +61,10 @@ func (r Results) with(l Load) Results {
 	return r
 }
 
-func TestContradictionsAreRefused(t *testing.T) {
+func TestContradictionsAreReported(t *testing.T) {
 	t.Parallel()
-	if list := plausible().Objections(); len(list) > 0 {
-		t.Errorf("ordinary noise was refused: %q", list)
+	if list := plausible().caveats("throughput"); list != "" {
+		t.Errorf("ordinary noise was reported: %q", list)
 	}
 	failed := loadOf(Holdfast, "SET", 1, 40, 40)
 	failed.Problem = "no master"
@@ -79,20 +79,24 @@ func TestContradictionsAreRefused(t *testing.T) {
 		"range from 70,000 to 150,000":         loadOf(Holdfast, "SET", 16, 70, 150, 150),
 		"no master":                            failed,
 	} {
-		if list := plausible().with(l).Objections(); len(list) != 1 || !strings.Contains(list[0], want) {
+		if list := plausible().with(l).caveats("throughput"); strings.Count(list, "\n- ") != 1 || !strings.Contains(list, want) {
 			t.Errorf("got %q, want %q", list, want)
 		}
 	}
-	for _, run := range []Run{{Scale: 0.5, Seconds: 10, Rounds: 3}, {Scale: 1, Seconds: 9, Rounds: 3}, {Scale: 1, Seconds: 10, Rounds: 2}} {
-		if len(Results{Runs: map[string]Run{"throughput": run}}.Objections()) == 0 {
+}
+
+func TestShortRunsAreRefused(t *testing.T) {
+	t.Parallel()
+	for _, run := range []Run{{Scale: 1, Seconds: 9, Rounds: 3}, {Scale: 1, Seconds: 10, Rounds: 2}} {
+		if run.CheckLength("throughput") == nil {
 			t.Errorf("%+v was accepted", run)
 		}
 	}
 }
 
-// Refused results are not published, but measuring a part of them again can make them acceptable.
+// Poor results are published with their problems, and remain in the history after a better run.
 // Saving a section keeps the other sections and the prose.
-func TestSaveAndAmend(t *testing.T) {
+func TestEveryRunIsPublished(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	for _, dir := range []string{resultsDir, "docs/images"} {
@@ -100,35 +104,64 @@ func TestSaveAndAmend(t *testing.T) {
 	}
 	const end = " -->\n<!-- end of bench -->\nprose\n"
 	for _, name := range []string{"README.md", "docs/performance.md"} {
-		os.WriteFile(filepath.Join(root, name), []byte("<!-- bench: throughput"+end+"<!-- bench: partition"+end+"<!-- bench: partition.svg"+end), 0o600)
+		os.WriteFile(filepath.Join(root, name), []byte("<!-- bench: sessions"+end+"<!-- bench: throughput"+end+"<!-- bench: partition"+end+"<!-- bench: partition.svg"+end), 0o600)
 	}
 	readme := func() string {
 		text, _ := os.ReadFile(filepath.Join(root, "README.md"))
 		return string(text)
 	}
-	if Save(root, "throughput", plausible().with(loadOf(Holdfast, "HSET", 1, 90, 90, 90))) == nil {
-		t.Error("a contradiction was accepted")
+	save := func(section string, run Run, r Results) {
+		r.Runs = map[string]Run{section: run}
+		if err := Save(root, section, r); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if err := Save(root, "partition", Results{Runs: map[string]Run{"partition": {Scale: 1}}, Partition: []Partition{{"b", 1000, 8}}}); err != nil {
-		t.Fatal(err)
-	}
+
+	save("partition", Run{}, Results{Partition: []Partition{{"b", 1000, 8}}})
 	expect(t, readme(), "Not measured yet.", "](docs/images/partition.svg)")
 
-	again := Results{Runs: map[string]Run{"throughput": {}}, Throughput: []Load{loadOf(Holdfast, "HSET", 1, 41, 42, 43)}}
-	if _, err := Amend(root, again); err == nil {
-		t.Error("results with different settings were combined")
+	save("sessions", Run{}, Results{Sessions: []Percentiles{{Name: "all writes", Commands: 7}}, SessionFailures: []string{"too slow"}})
+	save("throughput", Run{Baseline: redis}, plausible().with(loadOf(Holdfast, "HSET", 1, 99, 99, 99)))
+	expect(t, readme(), "| all writes | 7 |", "- too slow", "| HSET | 99.0 ", "- Holdfast, SET: far slower than HSET")
+
+	save("throughput", Run{Baseline: redis}, plausible())
+	save("partition", Run{Aborted: "no master"}, Results{})
+	expect(t, readme(), "| HSET | 46.0 (44.0–50.0) |", "\nprose\n", "| b | 1,000 | 8 |")
+
+	history, _ := os.ReadFile(filepath.Join(root, historyFile))
+	expect(t, string(history), `"per_second":99000`, `"aborted":"no master"`)
+}
+
+// Each target refers to its own baseline, and a scenario that has failed meets none.
+func TestPageViewTargets(t *testing.T) {
+	t.Parallel()
+	views := func(name string, write, view int64) Views {
+		return Views{
+			Scenario: name, Label: Holdfast + ", " + name, Millis: 10_000, Rate: 10, Users: 300, Count: 100, Renewals: 90,
+			Write: Latency{P50: write, P99: 2 * write, Max: 3 * write},
+			View:  Latency{P50: view, P99: 2 * view, Max: 3 * view},
+		}
 	}
-	again.Runs = plausible().Runs
-	r, err := Amend(root, again)
-	if err == nil {
-		err = Save(root, "throughput", r)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	expect(t, readme(), "| HSET | 42.0 (41.0–43.0) |", "| SET | 40.0 (35.0–46.0) |", "\nprose\n", "| b | 1,000 | 8 |")
-	if _, err := Amend(root, again); err == nil {
-		t.Error("published results were amended")
+	touch, backup := views("touch-30s", 100, 450), views("backup", 5000, 6000)
+	touch.Skipped = new(63)
+	backup.Problem = "the master changed"
+
+	r := Results{Runs: map[string]Run{"views": {}}, Views: []Views{
+		views("redis", 100, 300), views("idle", 4000, 4200), views("pool", 4400, 6400), views("shared", 6000, 6400),
+		touch, views("quiet", 5000, 6000), backup,
+		{Scenario: "load", LoadedBytes: 1e9, Millis: 20_000},
+	}}
+	expect(t, r.Tables(),
+		"| 0.10 / 0.20 | **0.45 / 0.90** | 1.35 | 100 in 10 s | 30 s | 70% |",
+		"| median page view, pool | 1.60 W | at most 1.5 | **no** |",
+		"| median page view, shared | 1.60 W | at most 1.7 | yes |",
+		"| median page view, touch-30s | 1.50 × Redis | at most 2 | yes |",
+		"| p99 of the slower command, shared | 3.00 W | at most 2.5 | **no** |",
+		"| write p99, backup | 1.00 × quiet | at most 1.5 | **no** |",
+		"| 50.0 MB/s | at least 40 | yes |",
+		"- Holdfast, backup: the master changed")
+	if r.Failure() == nil {
+		t.Error("the failed scenario does not fail the run")
 	}
 }
 

@@ -10,7 +10,7 @@ const (
 	Holdfast     = "Holdfast"
 	Before       = " before"
 	WithStandby  = " with a standby"
-	WithLease    = ", lease reads"
+	WithQuorum   = ", quorum reads"
 	WithSentinel = " + Sentinel"
 	WithRewrites = ", rewrites on"
 	Durable      = ", always + WAIT"
@@ -20,6 +20,7 @@ const (
 // Results holds the measurements of any number of sections. Rows are in display order.
 type Results struct {
 	Runs       map[string]Run `json:"runs"` // by section
+	Views      []Views        `json:"views,omitempty"`
 	Throughput []Load         `json:"throughput,omitempty"`
 	Latency    []Load         `json:"latency,omitempty"`
 	Network    []Load         `json:"network,omitempty"`
@@ -28,6 +29,8 @@ type Results struct {
 	Memory     []Memory       `json:"memory,omitempty"`
 	Failover   []Failover     `json:"failover,omitempty"`
 	Partition  []Partition    `json:"partition,omitempty"`
+
+	SessionFailures []string `json:"session_failures,omitempty"` // checks that the session workload failed
 }
 
 // Workload describes the load on a system.

@@ -98,6 +98,16 @@ func (r Results) summary() string {
 		g.set(name, Holdfast, ours)
 		g.set(name, run.Baseline+WithSentinel, theirs)
 	}
+
+	for _, v := range []struct{ name, ours, theirs string }{
+		{"Page view in three zones, median / p99 in ms", "pool", "redis"},
+		{"The same with `TOUCHAFTER 60` and a click every 10 s", "touch-10s", "redis"},
+		{"Request to an Express application, median / p99 in ms", "express", "express-redis"},
+		{"The same request with `TOUCHAFTER 60`", "express-touch", "express-redis"},
+	} {
+		row(v.name, r.scenario(v.ours).View.String(), r.scenario(v.theirs).View.String())
+	}
+
 	compare := func(name, redis, command string) (ratios [2]float64) {
 		var ours, theirs [2]int64
 		for i, pipeline := range []int{1, 16} {
@@ -116,5 +126,6 @@ func (r Results) summary() string {
 	m := find(r.Memory, func(m Memory) bool { return m.Size == sessionSize })
 	row("Memory per node for "+count(m.Count)+" sessions of "+m.size(), mebibytes(m.Holdfast.Busy)+" MiB", mebibytes(m.Redis.Busy)+" MiB")
 	row("Processes", "3", "6")
-	return fmt.Sprintf(lead, durable[0], run.Baseline, durable[1], ordinary[0], ordinary[1]) + g.measured(run)
+	return fmt.Sprintf(lead, durable[0], run.Baseline, durable[1], ordinary[0], ordinary[1]) + g.String() +
+		"\nMeasured on " + run.Machine + ".\n" + r.caveats("views") + r.caveats("throughput")
 }

@@ -54,20 +54,16 @@ type collector struct {
 	mu struct {
 		sync.Mutex
 
-		// normal holds the latencies in µs outside kill windows and disk stalls.
-		normal     [kinds]*hdrhistogram.Histogram
-		within     [kinds]*hdrhistogram.Histogram // latency in kill windows
-		stalled    [kinds]*hdrhistogram.Histogram // latency during disk stalls, outside kill windows
-		recent     [kinds]*hdrhistogram.Histogram // latency since the last progress line
-		lag        *hdrhistogram.Histogram        // how late idle workers woke up to send a command
-		disk       *hdrhistogram.Histogram        // latency of the disk probe
-		probeStart time.Duration                  // start time of the disk probe in flight, or 0
-		stalls     []diskStall
-		last       [kinds]time.Duration // time of the most recent reply
-		seconds    []second
-		events     []event
-		excused    int            // in-doubt writes that overlap a kill window
-		errors     map[string]int // counts of unexpected errors, by message
+		// normal holds the latencies in µs outside kill windows.
+		normal  [kinds]*hdrhistogram.Histogram
+		within  [kinds]*hdrhistogram.Histogram // latency in kill windows
+		recent  [kinds]*hdrhistogram.Histogram // latency since the last progress line
+		lag     *hdrhistogram.Histogram        // how late idle workers woke up to send a command
+		last    [kinds]time.Duration           // time of the most recent reply
+		seconds []second
+		events  []event
+		excused int            // in-doubt writes that overlap a kill window
+		errors  map[string]int // counts of unexpected errors, by message
 	}
 }
 
@@ -75,10 +71,10 @@ func newCollector(start time.Duration, o Options) *collector {
 	c := &collector{start: start, rate: o.Rate, total: totalCommands(o)}
 	histogram := func() *hdrhistogram.Histogram { return hdrhistogram.New(1, maxLatency.Microseconds(), digits) }
 	for k := range kinds {
-		c.mu.normal[k], c.mu.within[k], c.mu.stalled[k], c.mu.recent[k] = histogram(), histogram(), histogram(), histogram()
+		c.mu.normal[k], c.mu.within[k], c.mu.recent[k] = histogram(), histogram(), histogram()
 		c.mu.last[k] = start
 	}
-	c.mu.lag, c.mu.disk = histogram(), histogram()
+	c.mu.lag = histogram()
 	c.mu.seconds = make([]second, int(o.Duration.Seconds())+1)
 	c.mu.errors = map[string]int{}
 	return c
@@ -143,12 +139,9 @@ func (c *collector) answered(k kind, due, done time.Duration) {
 	s.answered[k]++
 	s.maxLatency[k] = max(s.maxLatency[k], latency)
 	record(c.mu.recent[k], latency)
-	switch {
-	case c.atKillLocked(due, done):
+	if c.atKillLocked(due, done) {
 		record(c.mu.within[k], latency)
-	case c.atStallLocked(due, done):
-		record(c.mu.stalled[k], latency)
-	default:
+	} else {
 		record(c.mu.normal[k], latency)
 	}
 	c.gapLocked(k, done)

@@ -91,7 +91,8 @@ func TestReportOutputAndLimits(t *testing.T) {
 	}
 	for _, want := range []string{
 		"2 sessions with TTL 1m0s, 1 connections, 1 commands/s for 20s; kill: true, handover: none, seed 7",
-		"| reads | 9 | 8.00 | 18.0", "| writes within a second of a kill | 1 | 800.", "| 10.00 s | kill of n1 |",
+		"| all reads | 9 | 8.00 | 18.0", "| all writes | 11 |", "| other writes | 10 |",
+		"| writes within a second of a kill | 1 | 800.", "| 10.00 s | kill of n1 |",
 		"| 9 | 0 | 0.00 | 1 | 9.00 | 0 | 0 | 0 |\n| 10 | 0 | 0.00 | 1 | 800.00 | 1 | 0 | 0 |\n| 11 |",
 		"20 commands: 20 answered, 1 retries, 0 writes in doubt (0 due to a kill), 0 failed, 0 never sent.",
 		"Verification: 2 live sessions, 0 deleted or expired, 0 in doubt",
@@ -124,24 +125,5 @@ func TestAbandonedCommandIsNotViolation(t *testing.T) {
 	}
 	if list := r.Failures(Limits{}); len(list) != 1 {
 		t.Errorf("failures = %v, want 1 failure", list)
-	}
-}
-
-// Commands that overlap a disk stall are counted separately, whether they complete during or after
-// it.
-func TestDiskStallsAreReportedSeparately(t *testing.T) {
-	t.Parallel()
-	c := newCollector(0, Options{Rate: 1, Duration: time.Second})
-	c.startProbe(100 * ms)
-	c.answered(write, 90*ms, 105*ms)
-	c.answered(write, 90*ms, 120*ms)
-	c.finishProbe(150 * ms)
-	c.answered(write, 130*ms, 160*ms)
-	c.answered(write, 151*ms, 160*ms)
-	c.startProbe(170 * ms)
-	c.finishProbe(179 * ms)
-	c.answered(write, 171*ms, 180*ms)
-	if stalled, normal := c.mu.stalled[write].TotalCount(), c.mu.normal[write].TotalCount(); stalled != 2 || normal != 3 {
-		t.Errorf("%d commands during a disk stall and %d outside, want 2 and 3", stalled, normal)
 	}
 }

@@ -14,8 +14,7 @@ import (
 
 // Limits are the performance thresholds that a run must meet in addition to being correct.
 type Limits struct {
-	// P99 limits the p99 latency of reads and writes outside kill windows and disk stalls. Zero
-	// disables the check.
+	// P99 limits the p99 latency of reads and writes outside kill windows. Zero disables the check.
 	P99 time.Duration
 	// Answered is the minimum fraction of commands that must be answered. Writes left in doubt by a
 	// kill count as answered.
@@ -29,9 +28,7 @@ type Report struct {
 	total   int // number of scheduled commands
 	normal  [kinds]*hdrhistogram.Histogram
 	within  [kinds]*hdrhistogram.Histogram
-	stalled [kinds]*hdrhistogram.Histogram
 	lag     *hdrhistogram.Histogram
-	disk    *hdrhistogram.Histogram
 	seconds []second
 	events  []event
 	errors  map[string]int
@@ -51,7 +48,7 @@ func newReport(o Options, c *collector, all []*model) *Report {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := &Report{
-		opts: o, start: c.start, total: c.total, normal: c.mu.normal, within: c.mu.within, stalled: c.mu.stalled, lag: c.mu.lag, disk: c.mu.disk,
+		opts: o, start: c.start, total: c.total, normal: c.mu.normal, within: c.mu.within, lag: c.mu.lag,
 		seconds: c.mu.seconds, events: c.mu.events, errors: c.mu.errors, excused: c.mu.excused, sums: c.countLocked(),
 	}
 	for _, b := range all {
@@ -97,7 +94,7 @@ func (r *Report) Failures(l Limits) []string {
 	for k, name := range kindNames {
 		got := time.Duration(r.normal[k].ValueAtQuantile(99)) * time.Microsecond
 		if l.P99 > 0 && got >= l.P99 {
-			list = append(list, fmt.Sprintf("p99 latency of %s outside kill windows and disk stalls is %v, want less than %v (p99 load generator lag is %s ms)",
+			list = append(list, fmt.Sprintf("p99 latency of %s outside kill windows is %v, want less than %v (p99 load generator lag is %s ms)",
 				name, got, l.P99, quantile(r.lag, 99)))
 		}
 	}
@@ -141,16 +138,17 @@ func (r *Report) Latencies(visit func(name string, h *hdrhistogram.Histogram)) {
 		}
 	}
 	for k, name := range kindNames {
-		row(name, r.normal[k])
+		all := hdrhistogram.Import(r.normal[k].Export())
+		all.Merge(r.within[k])
+		row("all "+name, all)
 	}
 	for k, name := range kindNames {
 		row(name+" within a second of a kill", r.within[k])
 	}
 	for k, name := range kindNames {
-		row(fmt.Sprintf("%s during disk stalls of %d ms or more", name, diskStallThreshold.Milliseconds()), r.stalled[k])
+		row("other "+name, r.normal[k])
 	}
 	row("load generator lag", r.lag)
-	row("disk probe writes", r.disk)
 }
 
 // The per-second table covers this many seconds before and after each event.

@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -111,8 +110,6 @@ func load(parent context.Context, c *testkit.Cluster, all []*model, o Options) (
 	background.Go(func() { fault = runFaults(ctx, c, col, o) })
 	idle, stop := context.WithCancel(ctx)
 	background.Go(func() { showProgress(idle, col, o) })
-	var disk error
-	background.Go(func() { disk = watchDisk(idle, filepath.Dir(c.Nodes[0].DataDir), col) })
 	busy.Wait()
 	stop()
 	background.Wait()
@@ -120,7 +117,7 @@ func load(parent context.Context, c *testkit.Cluster, all []*model, o Options) (
 	if err := parent.Err(); err != nil {
 		return nil, err
 	}
-	return col, errors.Join(fault, disk)
+	return col, fault
 }
 
 // findMaster waits for a node to report itself as master and returns its address.
