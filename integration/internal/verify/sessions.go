@@ -99,7 +99,9 @@ func observe(e *Env, c *Client, key string, command []string) (o *observation, r
 	if r.Outcome != testkit.Done || slices.ContainsFunc(r.Elems, func(r testkit.Reply) bool { return r.Err() != nil }) {
 		return nil, r.Outcome == testkit.Rejected
 	}
-	probe, policy := r.Elems[1].Elems, r.Elems[2].Elems[0].Map()
+	policies := r.Elems[2].Elems
+	own := slices.IndexFunc(policies, func(p testkit.Reply) bool { return string(p.Map()["name"].Text) == e.Name })
+	probe, policy := r.Elems[1].Elems, policies[own].Map()
 	if probe[2].Int() > policy["unreadable"].Int() {
 		e.Violatef("revocation", "an unreadable key is not counted")
 	}

@@ -116,6 +116,7 @@ func All() []Definition {
 		{"expiry", func() Workload { return new(expiryWorkload) }},
 		{"watch", func() Workload { return new(watchWorkload) }},
 		{"sessions", func() Workload { return sessionsWorkload{} }},
+		{"renewals", func() Workload { return renewalsWorkload{} }},
 		{"cache", func() Workload { return new(cacheWorkload) }},
 		{"events", func() Workload { return new(eventsWorkload) }},
 		{"users", func() Workload { return new(usersWorkload) }},
