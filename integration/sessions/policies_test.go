@@ -29,6 +29,7 @@ func TestSessionPolicies(t *testing.T) {
 	f := newPolicyFixture(t, policyLibraries)
 	t.Run("UnchangedIDIsLockedOut", f.unchangedIDIsLockedOut)
 	t.Run("VisitorHasNoMaxAge", f.visitorHasNoMaxAge)
+	t.Run("PageViewSkipsRenewal", f.pageViewSkipsRenewal)
 	t.Run("LocksAndCacheMatchRedis", f.locksAndCacheMatchRedis)
 	f.runCommon(t)
 }
