@@ -136,7 +136,7 @@ func TestDiscoverRecordedSessions(t *testing.T) {
 		if want := "PREFIX " + cmp.Or(c.prefix, `""`) + " " + c.want; policies[0] != want {
 			t.Errorf("%s: want %s first, got:\n%s", c.name, want, output)
 		}
-		wantText(t, output, fmt.Sprintf("SELECT %d\n", db), "keys 1, owned 1, anonymous 0, unreadable 0", "otherwise, use TOMBSTONE 0")
+		wantText(t, output, fmt.Sprintf("SELECT %d\n", db), "keys 1, owned 1, anonymous 0, unreadable 0", "otherwise, use TOMBSTONE 0", "Add TOUCHAFTER 60")
 		k.do("FLUSHDB")
 	}
 	const field = "sessionAttr:SPRING_SECURITY_CONTEXT"

@@ -81,6 +81,7 @@ owner. Choose the path that the application's login sets.
 `
 	beforeApplying = `
 The application must change the session ID at login; otherwise, use TOMBSTONE 0.
+Add TOUCHAFTER 60 to skip most writes that only renew a TTL, if sessions may expire a minute early.
 Nothing was changed. To set a policy, %s.
 If "` + policyName + `" is already the name of a policy, choose another.
 `
@@ -89,7 +90,7 @@ If "` + policyName + `" is already the name of a policy, choose another.
 func (c *candidate) write(b *strings.Builder, rank int) {
 	title := cmp.Or(c.library.name, "Unknown library")
 	if c.paths == nil {
-		title = "Sessions with no readable owner (only TOMBSTONE and MAXAGE apply)"
+		title = "Sessions with no readable owner (only TOMBSTONE, MAXAGE and TOUCHAFTER apply)"
 	}
 	command := slices.Concat([]string{"SESSION", "POLICY", "SET", policyName}, c.scope(), []string{"TOMBSTONE", strconv.Itoa(c.library.tombstone)})
 	fmt.Fprintf(b, "\n%d. %s\n\n   SELECT %d\n   %s\n\n", rank, title, c.db, redisconf.Join(command...))
