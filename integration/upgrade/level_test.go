@@ -89,3 +89,35 @@ func TestRollingUpgrade(t *testing.T) {
 	c.WaitHealthy(harness.Timeout)
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 }
+
+// P6: an upgraded master rejects TOUCHAFTER while an old node remains. A policy that is configured
+// during the upgrade takes effect once the level has been raised.
+func TestTouchAfterWaitsForTheUpgrade(t *testing.T) {
+	testkit.SkipIfShort(t)
+	t.Parallel()
+	const policy = "web PREFIX sess: IDLENGTH 32 TOMBSTONE 0 TOUCHAFTER 60"
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{Path: buildPrevious(t)})
+	upgrade := func(n *testkit.Node) {
+		n.Term(harness.Timeout)
+		n.SetPath(testkit.Binary(t))
+		n.AddArgs("--session-policy", policy)
+		n.Start()
+		c.WaitHealthy(harness.Timeout)
+	}
+
+	old := c.Nodes[2]
+	upgrade(c.Nodes[0])
+	upgrade(c.Nodes[1])
+	testkit.Eventually(t, harness.Timeout, "an upgraded master rejects the option", func() error {
+		_, _ = harness.Query(old, "FAILOVER") // fails unless the old node is the master
+		_, err := harness.Query(c.Nodes[0], strings.Fields("SESSION POLICY SET "+policy)...)
+		return testkit.Check(strings.Contains(fmt.Sprint(err), "requires apply level 2"), "got %v", err)
+	})
+	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
+
+	upgrade(old)
+	testkit.Eventually(t, harness.Timeout, "the configured policy is in effect", func() error {
+		list, err := harness.Query(old, "SESSION", "POLICY", "LIST")
+		return testkit.Check(len(list.Elems) == 1 && list.Elems[0].Map()["touchafter"].Int() == 60, "got %v (%v)", list, err)
+	})
+}

@@ -41,6 +41,7 @@ func newTestShard(t *testing.T, id string, now *int64) *testShard {
 	s.update(func(tx *store.Tx) {
 		tx.ChangeSystem(func(sys *store.System) {
 			sys.Incarnation, sys.HashSeed = id, [2]uint64{uint64(id[0])}
+			sys.Level = command.Level
 			sys.Settings = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20}
 		})
 		_ = tx.PutShared() // initializes the users
@@ -254,6 +255,21 @@ func TestSessionsMigrateWithTheirHistory(t *testing.T) {
 	m.now += 3_600_000
 	discarded("sess:revokedbefore", "eve")
 	discarded("sess:revokedduring", "eve")
+}
+
+// The target stores even an extension that its policy would skip if a client requested it.
+func TestMigratedRenewalsAreNotSkipped(t *testing.T) {
+	m := newMigration(t)
+	for _, s := range []*testShard{m.a, m.b} {
+		s.want("+OK", "SESSION POLICY SET web PREFIX sess: OWNER @json/u TOMBSTONE 0 TOUCHAFTER 60")
+	}
+	m.a.want("+OK", "SET sess:1 {} EX 1000")
+	m.copyKeys()
+
+	m.a.want("+OK", "SET sess:1 {} IFEQ {} EX 1001") // a comparison is never skipped
+	m.release()
+	m.next(m.b)
+	m.b.want(":1001", "TTL sess:1")
 }
 
 // P7: cheap-looking writes cannot make one step block the target for long.
