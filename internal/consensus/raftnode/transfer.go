@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/consensus/peernet"
 	"github.com/holdfast/holdfast/internal/consensus/roster"
+	"github.com/holdfast/holdfast/internal/consensus/transport"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
@@ -68,6 +69,30 @@ func (h *successor) betterThan(best *successor) bool {
 		return h.rank < best.rank
 	}
 	return h.acked > best.acked
+}
+
+// FasterPeers returns the IDs of the peers whose disks have been much faster than this leader's for
+// the last few seconds. It returns nil unless they form a quorum, because any other leader would
+// then have to wait for a slow disk too.
+func (n *Node) FasterPeers() []string {
+	term, leads := n.host.ElectedTerm()
+	if !leads {
+		return nil
+	}
+
+	var ids []string
+	var mask uint64
+	for _, p := range n.roster.Others() {
+		if p.InContact() && transport.Outpaces(p, term, clock.Mono()) {
+			ids = append(ids, p.ID)
+			mask |= p.Bit
+		}
+	}
+
+	if !n.roster.Quorum().Met(mask) {
+		return nil
+	}
+	return ids
 }
 
 // CheckSuccessor returns an error if the given node cannot take over leadership.

@@ -20,7 +20,7 @@ const (
 	// abstainTimeouts is how many election timeouts a leader waits after stepping down before it
 	// campaigns again. Without the wait it would be reelected, because it has the longest log.
 	abstainTimeouts = 16
-	// If the network is just as bad for the next leader, stepping down helps only briefly, so the
+	// If the problem is just as bad for the next leader, stepping down helps only briefly, so the
 	// interval between step-downs grows exponentially within these limits.
 	minStepDownBackoff = 10 * time.Second
 	maxStepDownBackoff = time.Hour
@@ -41,7 +41,7 @@ type Delivery struct {
 	blocked      atomic.Bool
 	abstainUntil atomic.Int64 // this node does not campaign before this time (clock.Mono)
 
-	backoff stepDownBackoff
+	backoff StepDownBackoff
 }
 
 // NewDelivery returns a Delivery for the peers in r.
@@ -53,7 +53,9 @@ func (d *Delivery) Failures() uint64 { return d.failures.Load() }
 // Blocked reports whether this node leads, but its entries do not reach a quorum.
 func (d *Delivery) Blocked() bool { return d.blocked.Load() }
 
-type stepDownBackoff struct{ until, last time.Duration } // until is a clock.Mono time
+// StepDownBackoff spaces out the attempts to give up leadership over a problem that the next leader
+// may have too. The zero value is ready to use. It is not safe for concurrent use.
+type StepDownBackoff struct{ until, last time.Duration } // until is a clock.Mono time
 
 // failed records that an append to p hit the TCP user timeout even though heartbeats got through.
 func (d *Delivery) failed(p *roster.Peer, term uint64) {
@@ -81,7 +83,7 @@ func (d *Delivery) Watch(now time.Duration) {
 	q := d.roster.Quorum()
 	blocked := leads && q.Met(responding) && !q.Met(reached)
 	d.blocked.Store(blocked)
-	if !blocked || !q.Met(responding&^roster.SelfBit) || d.host.SteppedDown(term) || !d.backoff.allow(now) {
+	if !blocked || !q.Met(responding&^roster.SelfBit) || d.host.SteppedDown(term) || !d.backoff.Allow(now) {
 		return
 	}
 	d.abstainUntil.Store(int64(now + abstainTimeouts*d.host.ElectionTimeout))
@@ -89,8 +91,8 @@ func (d *Delivery) Watch(now time.Duration) {
 	d.host.Log.Warn("stepping down: heartbeats are reaching a quorum, but log entries are not", "term", term)
 }
 
-// allow reports whether this node may step down now, and if so starts the next backoff period.
-func (s *stepDownBackoff) allow(now time.Duration) bool {
+// Allow reports whether this node may step down now, and if so starts the next backoff period.
+func (s *StepDownBackoff) Allow(now time.Duration) bool {
 	if now < s.until {
 		return false
 	}

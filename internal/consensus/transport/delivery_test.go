@@ -8,10 +8,10 @@ import (
 // If the network drops large packets from every node, changing the master does not help. A node
 // therefore backs off quickly, until it steps down at most once an hour.
 func TestStepDownBacksOff(t *testing.T) {
-	var s stepDownBackoff
+	var s StepDownBackoff
 	count := func(from, to time.Duration) (n int) {
 		for now := from; now < to; now += time.Second {
-			if s.allow(now) {
+			if s.Allow(now) {
 				n++
 			}
 		}
@@ -23,7 +23,7 @@ func TestStepDownBacksOff(t *testing.T) {
 	if later := count(2*time.Hour, 12*time.Hour); later > 10 {
 		t.Errorf("stepped down %d times in the next ten hours", later)
 	}
-	if !s.allow(14*time.Hour) || !s.allow(14*time.Hour+minStepDownBackoff) {
+	if !s.Allow(14*time.Hour) || !s.Allow(14*time.Hour+minStepDownBackoff) {
 		t.Error("the backoff was not reset after a long quiet period")
 	}
 }

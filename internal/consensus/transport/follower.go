@@ -17,6 +17,7 @@ type follower struct {
 	lastEntries atomic.Int64              // when entries were last sent to the peer (clock.Mono)
 	heartbeat   atomic.Pointer[heartbeat] // the last heartbeat sent, or nil
 	heartbeatOK wake.Signal               // broadcast when a heartbeat reaches the peer
+	disk        diskComparison
 
 	mu struct {
 		sync.Mutex

@@ -251,6 +251,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if len(args.Entries) > 0 {
 		followerOf(p).lastEntries.Store(int64(clock.Mono()))
 	}
+	sent := clock.Mono()
 	err := t.send(p, target, args, resp)
 	if err != nil {
 		err = t.resume(p, target, args, resp, err)
@@ -258,7 +259,10 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if err == nil && resp.Success && len(args.Entries) > 0 {
 		// Raft counts the leader toward the quorum even before the entries are on its disk. Hold
 		// back the peer's acknowledgment until the local write has finished.
+		acked := clock.Mono()
 		err = t.Store.Logs.Await(args.Entries[len(args.Entries)-1].Index)
+		stored := clock.Mono()
+		followerOf(p).disk.record(args.Term, stored, acked-sent, stored-acked)
 	}
 	if err == nil && resp.Success {
 		t.appendSucceeded(p, args)

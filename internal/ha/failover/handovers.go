@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
+	"github.com/holdfast/holdfast/internal/consensus/transport"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
@@ -78,6 +79,9 @@ type Handovers struct {
 	// nextYield is the earliest clock.Boot time at which yield may start another handover. It is
 	// owned by the MemberSync goroutine.
 	nextYield time.Duration
+	// slowDiskBackoff keeps the role from circling if the disk of whichever node is master becomes
+	// slow. It is owned by the same goroutine.
+	slowDiskBackoff transport.StepDownBackoff
 }
 
 // NewHandovers returns a Handovers with no handover in progress.
@@ -159,33 +163,62 @@ func (s *Handovers) ready(id string) bool {
 	return s.roles.cfg.Members.PeerReady(&v, id)
 }
 
+// yield starts a handover if this node is unfit to be master and a better node can take over.
 func (s *Handovers) yield(v *raftnode.View) {
-	now, priority := s.roles.cfg.Clock.Boot(), s.priorityIfReady
-	var reason string
-	switch {
-	case now < s.nextYield:
+	now := s.roles.cfg.Clock.Boot()
+	if now < s.nextYield {
 		return
+	}
+
+	hasSpace := func(id string) bool {
+		p := v.Peer(id)
+		return p != nil && !p.DiskLow
+	}
+
+	var id, reason string
+	switch faster := s.cfg.Raft.FasterPeers(); {
 	case s.settings.Config().ReplicaPriority == 0:
 		reason = "replica-priority is 0"
+		id = s.readySuccessor(func(string) bool { return true })
+
 	case v.Pressure.DiskLow: // this node would reject writes
-		reason, priority = "disk space is low", func(id string) int {
-			if slices.ContainsFunc(v.Peers, func(p raftnode.PeerView) bool { return p.ID == id && p.DiskLow }) {
-				return 0
-			}
-			return s.priorityIfReady(id)
+		reason = "disk space is low"
+		id = s.readySuccessor(hasSpace)
+
+	case len(faster) > 0:
+		// A successor without disk space would hand the role back.
+		reason = "this node's disk is much slower than the majority's"
+		id = s.readySuccessor(func(id string) bool { return slices.Contains(faster, id) && hasSpace(id) })
+		if id == "" {
+			return
 		}
-	default:
+		if allowed := s.slowDiskBackoff.Allow(clock.Mono()); !allowed {
+			return
+		}
+	}
+	if id == "" {
 		return
 	}
-	id, ready := s.cfg.Raft.Successor(priority)
-	if id == "" || !ready {
-		return
-	}
+
 	s.nextYield = now + yieldInterval
 	s.cfg.Log.Info("starting a handover because "+reason, "to", id)
 	if _, err := s.Start(id, s.settings.Config().CommitTimeout()); err != nil {
 		s.cfg.Log.Info("handover not started", "to", id, "reason", err)
 	}
+}
+
+// readySuccessor returns the best eligible node that can take over at once, or "".
+func (s *Handovers) readySuccessor(eligible func(id string) bool) string {
+	id, upToDate := s.cfg.Raft.Successor(func(id string) int {
+		if !eligible(id) {
+			return 0
+		}
+		return s.priorityIfReady(id)
+	})
+	if !upToDate {
+		return ""
+	}
+	return id
 }
 
 // DrainClients disconnects the clients that still consider this node the master, and returns when
