@@ -59,6 +59,9 @@ func (n *Node) save(ctx context.Context) error {
 	if n.settings.Config().Ephemeral {
 		return ErrEphemeral
 	}
+
+	endHurry := n.raft.Compactor().Hurry()
+	defer endHurry()
 	return n.raft.Snapshot(ctx)
 }
 

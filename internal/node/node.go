@@ -151,6 +151,8 @@ func (n *Node) run(ctx context.Context) error {
 	<-ctx.Done()
 	n.log.Info("stopping")
 	n.status.BeginShutdown()
+	endHurry := n.raft.Compactor().Hurry()
+	defer endHurry()
 
 	// A failed node may hold corrupt data and must neither save nor serve it.
 	if !inner.failed() && !n.stopper.noSave.Load() {

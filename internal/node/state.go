@@ -195,6 +195,7 @@ func (b *base) clusterConfig(fsm *raftfsm.FSM, args *Config, later *Node) raftno
 	c.Log.Check = raftfsm.CheckEntry
 	c.Log.DatasetBytes = b.state.Used // must be fast, because pings to peers wait for it
 	c.Log.Work = func() uint64 { return fsm.Stats().Work }
+	c.Log.MemoryScarce = b.memory.Scarce
 	c.Space = datadir.SpaceConfig{Threshold: lowDisk, Reserve: diskReserve}
 	c.FSM, c.Clock, c.Logger = fsm, b.clock, b.log
 	c.Observe = b.observers(fsm, args.Extensions.Observe, later)

@@ -29,7 +29,8 @@ const (
 
 const (
 	snapshotRetry   = 10 * time.Second // delay before retrying a failed snapshot
-	snapshotTimeout = 10 * time.Minute
+	snapshotTimeout = maxYield + 10*time.Minute
+	maxYield        = 5 * time.Minute // how long a snapshot yields to the log
 )
 
 // When the only goal is to reclaim space, a snapshot must free at least 1/reclaimShare of the
@@ -67,6 +68,8 @@ type Config struct {
 	// even if the log is short, because a restart would have to repeat that work. Work is called
 	// from a background goroutine.
 	Work func() uint64
+	// MemoryScarce reports whether the node is approaching its memory limit. It may be nil.
+	MemoryScarce func() bool
 }
 
 // Compactor takes the snapshots that let Raft truncate the log. It takes one when the log has
@@ -84,6 +87,9 @@ type Compactor struct {
 	mu      sync.Mutex
 	retryAt time.Duration // earliest time of the next attempt (clock.Mono)
 	stats   Stats
+
+	hurried    atomic.Int32 // number of calls to Hurry that are in effect
+	yieldUntil atomic.Int64 // when the latest snapshot becomes urgent (clock.Mono)
 
 	shortTrail atomic.Bool   // the last snapshot retained a shortened trailing log
 	lastWork   atomic.Uint64 // Config.Work at the last snapshot
@@ -108,6 +114,27 @@ func (c *Compactor) Stats() Stats {
 
 // Running reports whether a snapshot is in progress, whatever triggered it.
 func (c *Compactor) Running() bool { return len(c.busy) > 0 }
+
+// Urgent reports whether background I/O must run at full speed instead of yielding to the log.
+// That is the case at shutdown, and if the node cannot afford to prolong a snapshot: until the
+// snapshot is complete, overwritten values stay in memory and the log cannot be truncated.
+func (c *Compactor) Urgent() bool {
+	switch {
+	case c.hurried.Load() > 0 || c.host.Ctx.Err() != nil:
+		return true
+	case !c.Running():
+		return false
+	case c.cfg.MemoryScarce != nil && c.cfg.MemoryScarce():
+		return true
+	}
+	return c.space.Scarce() || clock.Mono() > time.Duration(c.yieldUntil.Load())
+}
+
+// Hurry makes Urgent return true until the returned function is called, which must happen once.
+func (c *Compactor) Hurry() (end func()) {
+	c.hurried.Add(1)
+	return func() { c.hurried.Add(-1) }
+}
 
 // tryStart reports whether an automatic snapshot may start now, and if so acquires c.busy.
 func (c *Compactor) tryStart() bool {
@@ -306,6 +333,7 @@ func (c *Compactor) startRequested(done func(error)) (err error) {
 // caller must hold c.busy.
 func (c *Compactor) snapshot(r *raft.Raft, limit int64, done func(error)) {
 	start := clock.Mono()
+	c.yieldUntil.Store(int64(start + maxYield))
 	grown, worked := c.store.Logs.Stats().SinceSnapshot, c.cfg.Work()
 	scarce := c.space.Scarce()
 	c.setTrailing(scarce, limit)

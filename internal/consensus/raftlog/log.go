@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
 // entryOverhead is the number of bytes by which an entry may exceed Config.MaxBytes, so that Raft's
@@ -44,6 +45,12 @@ type Config struct {
 	// removal. Zero means no limit.
 	TrimBatch uint64
 
+	// Pacer observes the appends and paces the reads for lagging followers. It may be nil.
+	Pacer *durable.Pacer
+	// Replicating reports whether Raft can be reading the entry at index only to send it to a
+	// follower, so that the read may be delayed.
+	Replicating func(index uint64) bool
+
 	// These callbacks let a leader replicate entries before they reach its own disk, provided that
 	// it cannot commit alone. If the callbacks are nil, every append waits for the disk.
 	Leads       func() bool // reports whether this node is the Raft leader
@@ -58,7 +65,8 @@ type Log struct {
 	disk   Store
 	cache  *cache
 	behind writeBehind
-	hidden atomic.Uint64 // index of the last entry that Raft no longer needs; 0 if unknown
+	hidden atomic.Uint64       // index of the last entry that Raft no longer needs; 0 if unknown
+	paced  [1024]atomic.Uint64 // recently paced indexes, by index modulo the length; see paceCatchUp
 
 	started     atomic.Bool  // Raft's goroutines may be running
 	failed      atomic.Bool  // an operation failed; no further writes are allowed
@@ -151,10 +159,29 @@ func (l *Log) get(index uint64, into *raft.Log, needsData bool) error {
 	if err != nil {
 		return l.failRead(index, err)
 	}
-	if cached || l.started.Load() {
+	if cached {
 		return nil
 	}
-	return l.replay(into)
+	if !l.started.Load() {
+		return l.replay(into)
+	}
+	if !needsData { // the state machine needs the data, and must never be delayed
+		l.paceCatchUp(into)
+	}
+	return nil
+}
+
+// paceCatchUp paces the disk read of e if it was for a lagging follower. Raft reads more entries
+// than fit in an append and rereads the rest for the next one, so only the first read counts.
+func (l *Log) paceCatchUp(e *raft.Log) {
+	if l.cfg.Replicating == nil || !l.cfg.Replicating(e.Index) {
+		return
+	}
+
+	previous := l.paced[e.Index%uint64(len(l.paced))].Swap(e.Index)
+	if previous != e.Index {
+		l.cfg.Pacer.Pace(len(e.Data))
+	}
 }
 
 // failRead stops the node because an entry could not be read; see Start.
@@ -259,9 +286,11 @@ func (l *Log) write(entries []*raft.Log, size int64) error {
 	}
 	l.size.Store(size)
 	l.appendStart.Store(int64(l.cfg.Clock.Boot()))
+	l.cfg.Pacer.BeginAppend()
 	start := clock.Mono()
 	err := l.disk.StoreLogs(entries)
 	took := clock.Mono() - start
+	l.cfg.Pacer.EndAppend(size, took)
 	l.appendStart.Store(0)
 	if err != nil {
 		return l.fail(fmt.Errorf("append to the log: %w", err))

@@ -1,8 +1,11 @@
 package raftlog
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc64"
 	"io"
 	"io/fs"
 	"math"
@@ -32,6 +35,9 @@ type Snapshots struct {
 	// after each snapshot and must be set before the first one is taken. If it is nil, the newest
 	// MinSnapshots snapshots are retained.
 	Keep func(list []*raft.SnapshotMeta) int
+	// Pacer paces the writing and reading of snapshots. It may be nil, and must not be set while
+	// the store is in use.
+	Pacer *durable.Pacer
 
 	dir     string      // "" if the snapshots are in memory; see MemorySnapshots
 	key     *seal.Key   // nil for plaintext
@@ -81,13 +87,13 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64,
 	wrapper := &snapshotSink{SnapshotSink: sink, store: s}
 	wrapper.release = sync.OnceValue(func() error { return errors.Join(wrapper.writeback.Close(), s.release(sink.ID())) })
 	path := filepath.Join(s.dir, sink.ID()+UnfinishedSuffix)
-	wrapper.writeback.Path = filepath.Join(path, contentsFile)
+	wrapper.writeback = durable.Writeback{To: sink, Path: filepath.Join(path, contentsFile), Pacer: s.Pacer}
 	if _, err := durable.Restrict(path); err != nil {
 		delete(s.inUse, sink.ID())
 		return nil, errors.Join(err, sink.Cancel())
 	}
 	if s.key != nil {
-		wrapper.sealed = s.key.Writer(sink, associatedData(&raft.SnapshotMeta{
+		wrapper.sealed = s.key.Writer(&wrapper.writeback, associatedData(&raft.SnapshotMeta{
 			ID: sink.ID(), Index: index, Term: term, Configuration: c, ConfigurationIndex: configIndex,
 		}))
 	}
@@ -124,7 +130,7 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	s.opened = id
 	s.inUse[id]++
 	s.mu.Unlock()
-	m, from, err := s.SnapshotStore.Open(id)
+	m, from, err := s.openVerified(id)
 	if err != nil {
 		return nil, nil, errors.Join(err, s.release(id))
 	}
@@ -133,6 +139,43 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		from = s.decrypt(m, from)
 	}
 	return m, &reader{ReadCloser: from, store: s, meta: m, release: sync.OnceValue(func() error { return s.release(id) })}, nil
+}
+
+var errSnapshotCRC = errors.New("CRC mismatch")
+
+// openVerified opens a snapshot's file after verifying its checksum. It replaces the Open method of
+// Raft's store, which reads the whole file at full speed.
+func (s *Snapshots) openVerified(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	text, err := os.ReadFile(filepath.Join(s.dir, id, metaFile)) //nolint:gosec // in the data directory
+	if err != nil {
+		return nil, nil, err
+	}
+	var meta struct {
+		raft.SnapshotMeta
+		CRC []byte
+	}
+	if err := json.Unmarshal(text, &meta); err != nil {
+		return nil, nil, err
+	}
+
+	f, err := os.Open(filepath.Join(s.dir, id, contentsFile)) //nolint:gosec // in the data directory
+	if err != nil {
+		return nil, nil, err
+	}
+	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
+	if _, err := io.Copy(sum, durable.NewReader(f, s.Pacer)); err != nil {
+		return nil, nil, errors.Join(err, f.Close())
+	}
+	if !bytes.Equal(sum.Sum(nil), meta.CRC) {
+		return nil, nil, errors.Join(errSnapshotCRC, f.Close())
+	}
+
+	return &meta.SnapshotMeta, readCloser{durable.NewReader(f, s.Pacer), f}, nil
+}
+
+type readCloser struct {
+	io.Reader
+	io.Closer
 }
 
 type reader struct {
@@ -152,10 +195,7 @@ func (r *reader) Reopen() (io.ReadCloser, error) { return r.store.Peek(r.meta) }
 func (r *reader) Close() error { return errors.Join(r.ReadCloser.Close(), r.release()) }
 
 func (s *Snapshots) decrypt(m *raft.SnapshotMeta, from io.ReadCloser) io.ReadCloser {
-	return struct {
-		io.Reader
-		io.Closer
-	}{s.key.Reader(from, associatedData(m)), from}
+	return readCloser{s.key.Reader(from, associatedData(m)), from}
 }
 
 // Peek returns the contents of a listed snapshot. Unlike Open, it does not verify the whole file
@@ -294,11 +334,10 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 	if s.store.stopped.Load() {
 		return 0, errStopped
 	}
-	defer s.writeback.Wrote(len(p))
 	if s.sealed != nil {
 		return s.sealed.Write(p)
 	}
-	return s.SnapshotSink.Write(p)
+	return s.writeback.Write(p)
 }
 
 // Close finishes the snapshot. It may be called more than once.

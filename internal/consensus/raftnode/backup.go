@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peernet"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/consensus/roster"
+	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
 // OpenSnapshot opens the newest snapshot for a backup. Unless reuse is set, it first takes a
@@ -50,6 +51,9 @@ func (n *Node) Snapshot(ctx context.Context) error { return n.compaction.Snapsho
 // Compactor returns the component that takes the node's snapshots.
 func (n *Node) Compactor() *compaction.Compactor { return n.compaction }
 
+// Pacer returns the Pacer through which background I/O yields to the node's log.
+func (n *Node) Pacer() *durable.Pacer { return n.pacer }
+
 // Committed returns this node's commit index, or 0 before Raft starts.
 func (n *Node) Committed() uint64 { return n.host.Committed() }
 
@@ -71,7 +75,7 @@ type backfill struct {
 // Entry reads a committed entry of any age from the local log or a peer's log.
 // It returns raft.ErrLogNotFound if no reachable node has the entry. The data must not be modified.
 func (n *Node) Entry(index uint64, into *raft.Log) error {
-	err := n.store.Logs.ReadRetained(index, into)
+	err := n.readPaced(index, into)
 	if !errors.Is(err, raft.ErrLogNotFound) || index > n.host.Committed() {
 		return err
 	}
@@ -98,6 +102,15 @@ func (n *Node) Entry(index uint64, into *raft.Log) error {
 	if len(b.buffered) == 1 {
 		b.buffered = nil // release a possibly large entry
 	}
+	return nil
+}
+
+// readPaced reads an entry of any age from the local log, as background I/O.
+func (n *Node) readPaced(index uint64, into *raft.Log) error {
+	if err := n.store.Logs.ReadRetained(index, into); err != nil {
+		return err
+	}
+	n.pacer.Pace(len(into.Data))
 	return nil
 }
 
@@ -139,7 +152,7 @@ func (n *Node) serveEntries(c *peerconn.Conn) {
 	list, size := []raft.Log{}, 0
 	for index := binary.BigEndian.Uint64(request); index <= n.host.Committed() && size < entriesBytes; index++ {
 		var entry raft.Log
-		if n.store.Logs.ReadRetained(index, &entry) != nil {
+		if n.readPaced(index, &entry) != nil {
 			break
 		}
 		list, size = append(list, entry), size+len(entry.Data)

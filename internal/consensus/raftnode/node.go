@@ -27,6 +27,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/roster"
 	"github.com/holdfast/holdfast/internal/consensus/rotation"
 	"github.com/holdfast/holdfast/internal/consensus/transport"
+	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
 // Node is a member of a cluster. Create it with Open, start it with Run and release it with Close.
@@ -39,6 +40,7 @@ type Node struct {
 	store      *datadir.Dir
 	space      *datadir.Space
 	disk       *diskLatency
+	pacer      *durable.Pacer
 	compaction *compaction.Compactor
 
 	roster   *roster.Roster
@@ -79,6 +81,7 @@ func Open(cfg Config) (*Node, error) {
 	})
 	n := &Node{cfg: cfg, host: h, hclog: loglimit.Raft(cfg.Logger), promise: leadership.NewPromise(h)}
 	n.disk = &diskLatency{host: h, cfg: &n.cfg}
+	n.pacer = durable.NewPacer(func() bool { return n.compaction.Urgent() })
 	if err := n.openStore(); err != nil {
 		return nil, err
 	}
@@ -130,6 +133,7 @@ func (n *Node) open() (err error) {
 	if n.compaction, err = compaction.New(h, store, space, cfg.Log.Config, cfg.Observe.Snapshot); err != nil {
 		return err
 	}
+	store.Snapshots.Pacer = n.pacer
 	n.roster = roster.New(h, store, cfg.sortedPeers())
 	n.net = peernet.New(h, store, n.roster, peernet.Config{
 		Advertise: cfg.advertisedAddr(), Dial: cfg.Dial, TLS: cfg.TLS, Gossip: cfg.Gossip, ReadReplica: cfg.ReadReplica,
@@ -202,6 +206,8 @@ func (n *Node) logConfig() *raftlog.Config {
 		Slow:          n.disk.warnSlow,
 		Configuration: func(index uint64, c raft.Configuration) { n.roster.OnConfiguration(index, c) },
 		OnTruncate:    func(first uint64) { n.roster.OnTruncate(first) },
+		Pacer:         n.pacer,
+		Replicating:   n.replicating,
 		Leads:         n.host.IsRaftLeader,
 		NeedsOthers:   func() bool { return n.roster.NeedsOthers() },
 	}
@@ -212,6 +218,12 @@ func (n *Node) logConfig() *raftlog.Config {
 		c.TrimBatch = boltDeleteBatch
 	}
 	return c
+}
+
+// replicating implements raftlog.Config.Replicating. A leader's main loop reads only the entries
+// that it has not yet passed to the state machine.
+func (n *Node) replicating(index uint64) bool {
+	return n.host.IsRaftLeader() && index <= n.host.Raft().AppliedIndex()
 }
 
 // boltDeleteBatch is the number of entries that bolt deletes in about 30 ms. The WAL store deletes

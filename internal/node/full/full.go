@@ -54,6 +54,7 @@ type backups struct {
 func newBackups(c *node.BackupConfig, w backup.Writer) backups {
 	log := &pitr.Log{Raft: c.Raft, FSM: c.FSM, Table: c.Table, Skipped: c.Skipped}
 	w.Release, w.Log = c.Version, c.Log
+	w.Pacer = c.Raft.Pacer()
 	return backups{
 		pitr.NewScheduler(pitr.SchedulerConfig{
 			Source: log, Writer: w, Settings: c.Settings, Clock: c.Clock, Log: c.Log, IsMaster: c.IsMaster,

@@ -40,10 +40,19 @@ func Open(target string) (Store, error) {
 	case strings.Contains(target, "://"):
 		return openBucket(target)
 	}
-	return &timeoutStore{directory(target), make(chan struct{}, concurrency)}, nil
+	return &timeoutStore{directory: directory(target), calls: make(chan struct{}, concurrency)}, nil
 }
 
-// directory is a Store in the file system. Its files are readable only by their owner.
+// paced returns a Store like s that writes only as fast as pacer allows if it is a directory, which
+// may share a disk with the log. Any other Store is returned unchanged.
+func paced(s Store, pacer *durable.Pacer) Store {
+	if dir, ok := s.(*timeoutStore); ok {
+		return &timeoutStore{directory: dir.directory, calls: dir.calls, pacer: pacer}
+	}
+	return s
+}
+
+// directory is a backup location in the file system. Its files are readable only by their owner.
 type directory string
 
 func (f directory) path(name string) string {
@@ -103,8 +112,8 @@ func (f directory) Read(_ context.Context, name string) ([]byte, error) {
 // thresholds are lower on small volumes.
 const minFreeBytes = 1 << 30
 
-// Write implements Store. It returns an error instead of filling up the volume.
-func (f directory) Write(_ context.Context, name string, contents []byte) error {
+// write creates or replaces a file. It returns an error instead of filling up the volume.
+func (f directory) write(name string, contents []byte, pacer *durable.Pacer) error {
 	path := f.path(name)
 	dir := filepath.Dir(path)
 	if err := f.makeDir(dir); err != nil {
@@ -117,7 +126,7 @@ func (f directory) Write(_ context.Context, name string, contents []byte) error 
 	if block := uint64(volume.Bsize); volume.Bavail*block < min(volume.Blocks*block/4, minFreeBytes) {
 		return fmt.Errorf("%w: backups require at least 1 GiB of free space (or 25%% of the volume, if that is less)", syscall.ENOSPC)
 	}
-	return durable.WriteFile(path, contents)
+	return durable.WriteFilePaced(path, contents, pacer)
 }
 
 // makeDir creates dir if necessary, and syncs the directories that lead to it. It does so even if

@@ -2,11 +2,13 @@ package backup
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/holdfast/holdfast/internal/sys/codec"
+	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
 // A file consists of its name without the checksum, a line feed, and the payload. A manifest's
@@ -33,28 +36,63 @@ var (
 	})
 )
 
-func pack(f *file, payload []byte, to []age.Recipient) ([]byte, error) {
-	contents := append([]byte(f.head()), '\n')
-	if f.kind == kindManifest {
-		return append(contents, payload...), nil
+// pack returns the contents of f and their checksum. It compresses, encrypts and hashes in a single
+// pass, so that pacer governs all three.
+func pack(f *file, payload []byte, to []age.Recipient, pacer *durable.Pacer) ([]byte, sum, error) {
+	var stored bytes.Buffer
+	hash := sha256.New()
+	out := io.MultiWriter(&stored, hash)
+
+	if len(to) == 0 || f.kind == kindManifest {
+		err := writePlaintext(out, f, payload, pacer)
+		return stored.Bytes(), sum(hash.Sum(nil)), err
 	}
-	z, err := encoder()
+
+	encrypted, err := age.Encrypt(out, to...)
 	if err != nil {
-		return nil, err
+		return nil, sum{}, err
 	}
-	contents = z.EncodeAll(payload, contents)
-	if len(to) == 0 {
-		return contents, nil
+	err = errors.Join(writePlaintext(encrypted, f, payload, pacer), encrypted.Close())
+	return stored.Bytes(), sum(hash.Sum(nil)), err
+}
+
+func writePlaintext(out io.Writer, f *file, payload []byte, pacer *durable.Pacer) error {
+	if _, err := io.WriteString(out, f.head()+"\n"); err != nil {
+		return err
 	}
-	var out bytes.Buffer
-	w, err := age.Encrypt(&out, to...)
-	if err == nil {
-		_, err = w.Write(contents)
+	if f.kind == kindManifest {
+		_, err := out.Write(payload)
+		return err
 	}
-	if err == nil {
-		err = w.Close()
+	return compress(out, payload, pacer)
+}
+
+// compress writes the compressed payload to out. With a pacer, it compresses a large payload in
+// steps, because commands would otherwise wait for the CPU for tens of milliseconds.
+func compress(out io.Writer, payload []byte, pacer *durable.Pacer) error {
+	const stepBytes = 256 << 10
+	if pacer == nil || len(payload) <= stepBytes {
+		z, err := encoder()
+		if err != nil {
+			return err
+		}
+		_, err = out.Write(z.EncodeAll(payload, nil))
+		return err
 	}
-	return out.Bytes(), err
+
+	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
+	if err != nil {
+		return err
+	}
+	z.ResetContentSize(out, int64(len(payload)))
+
+	for step := range slices.Chunk(payload, stepBytes) {
+		if _, err := z.Write(step); err != nil {
+			return err
+		}
+		pacer.Pace(len(step))
+	}
+	return z.Close()
 }
 
 func check(f *file, contents []byte) error {

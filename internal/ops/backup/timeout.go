@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
 // timeoutStore wraps a directory that may be on an unresponsive file server. System calls cannot be
@@ -11,7 +13,8 @@ import (
 // would prevent the node from shutting down.
 type timeoutStore struct {
 	directory
-	calls chan struct{} // semaphore for calls in flight
+	calls chan struct{}  // semaphore for calls in flight
+	pacer *durable.Pacer // may be nil
 }
 
 func withTimeout[T any](ctx context.Context, w *timeoutStore, timeout time.Duration, do func(ctx context.Context) (T, error)) (value T, err error) {
@@ -64,7 +67,7 @@ func (w *timeoutStore) Read(ctx context.Context, name string) ([]byte, error) {
 
 // Write implements Store. The caller must not modify contents afterward.
 func (w *timeoutStore) Write(ctx context.Context, name string, contents []byte) error {
-	return w.change(ctx, func(ctx context.Context) error { return w.directory.Write(ctx, name, contents) })
+	return w.change(ctx, func(context.Context) error { return w.write(name, contents, w.pacer) })
 }
 
 func (w *timeoutStore) Remove(ctx context.Context, name string) error {

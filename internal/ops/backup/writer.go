@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
 // ChunkBytes is the uncompressed size of a snapshot part. It is also the amount of unsaved log that
@@ -40,6 +42,11 @@ type Writer struct {
 	Log    *slog.Logger
 	// Notify, if set, is called during Save whenever the progress may have changed.
 	Notify func(Progress)
+	// LogEvery, if not 0, is the interval at which Save saves the log while it waits for a
+	// snapshot. Source.Snapshot then runs concurrently with the source's other methods.
+	LogEvery time.Duration
+	// Pacer, if set, paces the encoding of files and the writes to a directory.
+	Pacer *durable.Pacer
 
 	dir      string // directory of the current backup, or ""
 	tip      file   // last log file or snapshot of the current backup
@@ -323,6 +330,9 @@ func (w *Writer) saveSnapshot(ctx context.Context, from Source) (saved bool, err
 // older retained snapshot, provided that the log after it is still available. This minimizes the
 // gap between the two backups.
 func (w *Writer) open(ctx context.Context, from Source) (*Snapshot, error) {
+	if w.dir != "" && w.LogEvery > 0 {
+		return w.awaitSnapshot(ctx, from)
+	}
 	if w.dir != "" || w.ended.at == 0 {
 		return from.Snapshot(ctx, w.retry.again)
 	}
@@ -342,6 +352,27 @@ func (w *Writer) open(ctx context.Context, from Source) (*Snapshot, error) {
 		return nil, conflictWith(&w.ended)
 	}
 	return from.Snapshot(ctx, w.retry.again)
+}
+
+// awaitSnapshot opens a snapshot, which can take minutes on a busy node, and keeps saving the log
+// in the meantime.
+func (w *Writer) awaitSnapshot(ctx context.Context, from Source) (s *Snapshot, err error) {
+	opened := make(chan struct{})
+	go func() {
+		defer close(opened)
+		s, err = from.Snapshot(ctx, w.retry.again)
+	}()
+
+	tick := time.NewTicker(w.LogEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-opened:
+			return s, err
+		case <-tick.C:
+			_ = w.saveLog(ctx, from) // the caller saves the log again and reports a lasting error
+		}
+	}
 }
 
 // verify checks that the store lists the complete snapshot, since parts from an earlier attempt may
@@ -365,13 +396,14 @@ func (w *Writer) verify(ctx context.Context, snap *file) error {
 // not delay log backups.
 func (w *Writer) saveParts(ctx context.Context, snap *file, contents io.Reader, from Source) error {
 	for chunk := new(bytes.Buffer); ; chunk.Reset() {
-		n, err := io.CopyN(chunk, contents, ChunkBytes)
+		hash := sha256.New() // computed while reading, because the reads are paced
+		n, err := io.CopyN(io.MultiWriter(chunk, hash), contents, ChunkBytes)
 		last := errors.Is(err, io.EOF)
 		if err != nil && !last {
 			return fmt.Errorf("read snapshot for backup: %w", err)
 		}
 		if n > 0 {
-			if err := w.savePart(ctx, snap, chunk.Bytes()); err != nil {
+			if err := w.savePart(ctx, snap, chunk.Bytes(), sum(hash.Sum(nil))); err != nil {
 				return err
 			}
 		}
@@ -386,8 +418,8 @@ func (w *Writer) saveParts(ctx context.Context, snap *file, contents io.Reader, 
 	}
 }
 
-func (w *Writer) savePart(ctx context.Context, snap *file, chunk []byte) error {
-	next, at := part{*snap, sumOf(chunk)}, int(snap.first)
+func (w *Writer) savePart(ctx context.Context, snap *file, chunk []byte, plain sum) error {
+	next, at := part{*snap, plain}, int(snap.first)
 	next.kind, next.first = kindPart, snap.first+1
 	if at >= len(w.retry.parts) || next.plain != w.retry.parts[at].plain || next.head() != w.retry.parts[at].head() {
 		if err := w.write(ctx, &next.file, chunk); err != nil {
@@ -401,12 +433,12 @@ func (w *Writer) savePart(ctx context.Context, snap *file, chunk []byte) error {
 
 // write stores a file and sets its checksum and size.
 func (w *Writer) write(ctx context.Context, f *file, payload []byte) error {
-	stored, err := pack(f, payload, w.To)
+	stored, checksum, err := pack(f, payload, w.To, w.Pacer)
 	if err != nil {
 		return fmt.Errorf("encode backup file: %w", err)
 	}
-	f.sum, f.size = sumOf(stored), int64(len(stored))
-	if err := w.Store.Write(ctx, f.name(), stored); err != nil {
+	f.sum, f.size = checksum, int64(len(stored))
+	if err := paced(w.Store, w.Pacer).Write(ctx, f.name(), stored); err != nil {
 		return fmt.Errorf("write backup file: %w", err)
 	}
 	return nil

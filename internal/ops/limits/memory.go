@@ -79,6 +79,9 @@ const (
 	// fullPercent is the percentage of the limit above which the node is low on memory. The rest is
 	// headroom for garbage and for allocations that are not measured until the next GC cycle.
 	fullPercent = 75
+	// scarcePercent is the percentage of the limit above which snapshots run at full speed, so that
+	// the values that they keep in memory do not push the node to fullPercent.
+	scarcePercent = 60
 	// reservePercent is how much further the dataset may grow, as a percentage of the limit,
 	// through the commands that are allowed when memory is low. It lets consumers drain a stream.
 	reservePercent = 5
@@ -122,6 +125,12 @@ func (m *Memory) Used() int64 { return m.used.Load() }
 // Free returns the unused part of the limit in bytes, which is negative if the limit is exceeded.
 // Without a limit, it returns almost math.MaxInt64.
 func (m *Memory) Free() int64 { return cmp.Or(m.Limit(), math.MaxInt64) - m.Used() }
+
+// Scarce reports whether usage is approaching the level at which writes are rejected.
+func (m *Memory) Scarce() bool {
+	limit := m.Limit()
+	return limit > 0 && m.Used() > limit/100*scarcePercent
+}
 
 // CheckScripts returns an error if the script memory limit in c is too high for this machine.
 func (m *Memory) CheckScripts(c *config.Config) error { return c.CheckScriptMemory(m.machine) }

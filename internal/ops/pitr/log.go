@@ -39,7 +39,8 @@ func (l *Log) source() *logSource {
 	}
 }
 
-// logSource implements backup.Source for a node's log. It is not safe for concurrent use.
+// logSource implements backup.Source for a node's log. It is not safe for concurrent use, except
+// that Snapshot may overlap with the other methods.
 type logSource struct {
 	last  func() uint64
 	entry readEntry
@@ -55,6 +56,14 @@ func (s *logSource) Last() uint64 { return s.last() }
 
 // Entry reads an entry and redacts the payloads of published messages.
 func (s *logSource) Entry(index uint64) (backup.Entry, error) {
+	e, err := s.unredacted(index)
+	if err == nil && raft.LogType(e.Type) == raft.LogCommand {
+		e.Data, err = s.redactor.Redact(e.Data)
+	}
+	return e, err
+}
+
+func (s *logSource) unredacted(index uint64) (backup.Entry, error) {
 	var from raft.Log
 	if err := s.entry(index, &from); err != nil {
 		if errors.Is(err, raft.ErrLogNotFound) {
@@ -67,9 +76,8 @@ func (s *logSource) Entry(index uint64) (backup.Entry, error) {
 		return e, nil // backups do not record membership
 	}
 	var err error
-	if e.At, err = raftfsm.EntryTime(from.Data); err == nil {
-		e.Data, err = s.redactor.Redact(from.Data)
-	}
+	e.Data = from.Data
+	e.At, err = raftfsm.EntryTime(from.Data)
 	return e, err
 }
 
@@ -102,7 +110,7 @@ func (s *logSource) wrap(m *raft.SnapshotMeta, contents io.ReadCloser, err error
 
 func (s *logSource) initialState() (*backup.Snapshot, error) {
 	for index := uint64(1); ; index++ {
-		e, err := s.Entry(index)
+		e, err := s.unredacted(index)
 		if err != nil {
 			return nil, err
 		}

@@ -118,6 +118,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 		if first { // other masters may have written backups in the meantime
 			w = s.cfg.Writer
 			w.Cluster = s.cfg.Source.Raft.View().Cluster
+			w.LogEvery = saveEvery
 			w.Notify = func(p backup.Progress) { s.observe(term, p) }
 		}
 		start := s.cfg.Source.FSM.Time()

@@ -1,12 +1,13 @@
-// Package durable provides crash-safe file operations.
+// Package durable provides crash-safe file operations, and keeps large ones from delaying the syncs
+// of a log on the same disk.
 package durable
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"syscall"
 
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -20,8 +21,11 @@ const suffix = ".tmp"
 // access. It writes and syncs a temporary file, renames it, and syncs the directory. On error the
 // file is unchanged, unless only the directory sync failed: then the new contents are visible but
 // may not survive a crash. Do not call it concurrently for the same path.
-func WriteFile(path string, data []byte) error {
-	return replace(path, data, func(string) error { return nil })
+func WriteFile(path string, data []byte) error { return WriteFilePaced(path, data, nil) }
+
+// WriteFilePaced is like WriteFile, but writes only as fast as pacer allows.
+func WriteFilePaced(path string, data []byte, pacer *Pacer) error {
+	return replace(path, data, pacer, func(string) error { return nil })
 }
 
 const ownerOnly fs.FileMode = 0o600
@@ -33,16 +37,16 @@ func RewriteFile(path string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	return replace(path, data, func(tmp string) error {
+	return replace(path, data, nil, func(tmp string) error {
 		return errors.Join(CopyOwner(tmp, path), os.Chmod(tmp, info.Mode().Perm()))
 	})
 }
 
 // replace writes data to a temporary file, passes that file's name to finish, and renames the file
 // to path.
-func replace(path string, data []byte, finish func(tmp string) error) error {
+func replace(path string, data []byte, pacer *Pacer, finish func(tmp string) error) error {
 	tmp := path + suffix
-	err := write(tmp, data)
+	err := write(tmp, data, pacer)
 	if err == nil {
 		err = finish(tmp)
 	}
@@ -56,30 +60,23 @@ func replace(path string, data []byte, finish func(tmp string) error) error {
 	return Sync(filepath.Dir(path))
 }
 
-func write(path string, data []byte) error {
+func write(path string, data []byte, pacer *Pacer) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, ownerOnly) //nolint:gosec // the path is chosen by the caller
 	if err != nil {
 		return err
 	}
-	writeback := Writeback{Path: path}
-	for chunk := range slices.Chunk(data, writebackBytes) {
-		if _, err = f.Write(chunk); err != nil {
-			break
-		}
-		writeback.Wrote(len(chunk))
-	}
+	writeback := Writeback{To: f, Path: path, Pacer: pacer}
+	_, err = writeback.Write(data)
 	return errors.Join(err, f.Sync(), f.Close(), writeback.Close())
 }
-
-// writebackBytes is how much data accumulates before writeback is started. A sync of another file
-// may have to wait for that much data.
-const writebackBytes = 256 << 10
 
 // Writeback flushes a large file incrementally while it is being written. Otherwise the kernel
 // writes everything on the final fsync and stalls other syncs: a 400 MB snapshot once blocked the
 // Raft log for 0.6 s on all nodes simultaneously.
 type Writeback struct {
-	Path string
+	To    io.Writer // writes to the file at Path
+	Path  string
+	Pacer *Pacer // may be nil
 
 	// file is opened lazily as a separate descriptor. The kernel reports a write error once per
 	// open file, so sharing the writer's descriptor would hide errors from its final fsync.
@@ -87,17 +84,33 @@ type Writeback struct {
 	pending int // bytes written since writeback was last started
 }
 
-// Wrote records that n more bytes were written, and may wait for earlier writeback to complete.
-// Write errors surface when the file is synced.
-func (s *Writeback) Wrote(n int) {
-	if s.pending += n; s.pending < writebackBytes {
-		return
+// Write writes p to s.To. After each chunk, it waits for earlier writeback and for the Pacer.
+// Writeback errors surface when the file is synced.
+func (s *Writeback) Write(p []byte) (int, error) {
+	written := 0
+	for written < len(p) {
+		end := min(len(p), written+chunkBytes-s.pending)
+		n, err := s.To.Write(p[written:end])
+		written += n
+		if err != nil {
+			return written, err
+		}
+
+		s.pending += n
+		if s.pending == chunkBytes {
+			s.flushChunk()
+		}
 	}
+	return written, nil
+}
+
+func (s *Writeback) flushChunk() {
 	s.pending = 0
 	if s.file == nil {
 		s.file, _ = os.Open(s.Path) // best effort
 	}
 	startWriteback(s.file)
+	s.Pacer.Pace(chunkBytes)
 }
 
 // Close releases the descriptor, if one was opened.

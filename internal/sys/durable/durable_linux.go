@@ -17,6 +17,16 @@ func startWriteback(f *os.File) {
 	_ = syscall.SyncFileRange(int(f.Fd()), 0, 0, waitBefore|write) // best effort
 }
 
+// disableReadahead makes the kernel read only the requested parts of f.
+func disableReadahead(f *os.File) {
+	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM) // best effort
+}
+
+// prefetch starts reading a range of f into the page cache.
+func prefetch(f *os.File, offset, length int64) {
+	_ = unix.Fadvise(int(f.Fd()), offset, length, unix.FADV_WILLNEED) // best effort
+}
+
 // Allocate reserves disk space for the first size bytes of an empty file. It returns
 // errors.ErrUnsupported if the kernel, a sandbox or the file system does not support preallocation.
 func Allocate(f *os.File, size int64) error {

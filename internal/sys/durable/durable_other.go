@@ -10,6 +10,10 @@ import (
 // startWriteback does nothing on this platform; the final fsync writes all data.
 func startWriteback(*os.File) {}
 
+// disableReadahead and prefetch leave readahead to the kernel on this platform.
+func disableReadahead(*os.File)       {}
+func prefetch(*os.File, int64, int64) {}
+
 // Allocate always returns errors.ErrUnsupported on this platform.
 func Allocate(*os.File, int64) error { return errors.ErrUnsupported }
 
