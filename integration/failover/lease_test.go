@@ -8,8 +8,6 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-func leaseFlags() []string { return []string{"--read-mode", "lease"} }
-
 // leaseStatus returns the lease field of a node's RAFT STATUS.
 func leaseStatus(n *testkit.Node) (string, error) {
 	status, err := harness.Query(n, "RAFT", "STATUS")
@@ -32,11 +30,11 @@ func waitLease(t testing.TB, c *testkit.Cluster, want string) *testkit.Node {
 	return n
 }
 
-// P2: when read-mode is set to "lease", reads and ROLE need no probe round. Replicas hold no lease,
+// P2: with the default read-mode, reads and ROLE need no probe round. Replicas hold no lease,
 // and both RAFT STATUS and the metrics give the reason.
 func TestReadsUseTheLease(t *testing.T) {
 	t.Parallel()
-	c := harness.StartStableCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
 	n := waitLease(t, c, "on")
 	r := testkit.MustDial(t, n.Addr())
 	r.MustDo(t, "SET", "key", "value")
@@ -84,20 +82,10 @@ func waitLeaseOff(t testing.TB, reason string, node func() (*testkit.Node, error
 	})
 }
 
-// P2: as long as one voter's election timeout differs from the others', leases are disabled but
-// reads still work.
-func TestLeaseIsOffWithMismatchedElectionTimeouts(t *testing.T) {
+// P2: with read-mode "quorum", the master holds no lease.
+func TestQuorumReadsUseNoLease(t *testing.T) {
 	t.Parallel()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags(), NodeArgs: func(i int) []string {
-		if i == 2 {
-			return []string{"--election-timeout", "5s"} // this node is never elected
-		}
-		return nil
-	}})
-	waitLease(t, c, "off: n3 has an election timeout of 5s")
-	waitLeaseOff(t, "voters", masterNode(c))
-	harness.NewRetryClient(t, c).MustDo(t, "GET", "key")
-	plain := testkit.StartCluster(t, testkit.ClusterOptions{})
+	plain := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--read-mode", "quorum"}})
 	waitLease(t, plain, `off: read-mode is not set to "lease"`)
 	waitLeaseOff(t, "read-mode", masterNode(plain))
 }

@@ -75,7 +75,7 @@ func TestDefaultIsSingleNodeCluster(t *testing.T) {
 	if !c.ProtectedMode || c.RequirePass != "" || c.Databases != 16 || c.MaxClients != 10000 {
 		t.Errorf("got %+v", c)
 	}
-	if c.ElectionTimeout != 250*time.Millisecond || c.ReadMode != config.ReadQuorum || c.LogStore != config.LogStoreWAL {
+	if c.ElectionTimeout != 250*time.Millisecond || c.ReadMode != config.ReadLease || c.LogStore != config.LogStoreWAL {
 		t.Errorf("got %v %q %q", c.ElectionTimeout, c.ReadMode, c.LogStore)
 	}
 	if c.MaxEntryBytes != 32<<20 || c.ProtoMaxBulkLen != 32<<20 {

@@ -188,6 +188,7 @@ func (b *base) clusterConfig(fsm *raftfsm.FSM, args *Config, later *Node) raftno
 		return listen.Port(context.Background(), cfg.BindAddresses(), cfg.RaftPort)
 	}
 	c.Lease = cfg.ReadMode == config.ReadLease
+	c.LegacyPeers = func() bool { return fsm.Level() < 2 }
 	c.Log.Driver = args.Extensions.LogDriver
 	c.Log.Retention, c.Log.Times = cfg.LogRetention, storedTimes{}
 	// Use the highest allowed value, because the cluster can change max-entry-bytes at run time.

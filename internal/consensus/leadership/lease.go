@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -32,23 +33,31 @@ const (
 	leaseDenominator = 10
 )
 
-// timestamp is a reading of two clocks. A lease must be valid according to both, because either one
-// can be wrong: the monotonic clock stops while the machine is suspended, and fault injection
-// shifts the host's clock.
+// timestamp is a reading of three clocks. A lease must be valid according to all of them, because
+// each can miss a pause: the monotonic clock stops while the machine is suspended, and if a
+// hypervisor stops the boot clock too, the only trace may be a step of the wall clock.
 type timestamp struct {
 	boot time.Duration // the host's clock
 	mono time.Duration // clock.Mono
+	wall time.Duration // since the Unix epoch
+}
+
+// within reports whether t is less than d after start on every clock. A wall clock that has been
+// set back by that much is just as suspect as one that has been set forward.
+func (t timestamp) within(start timestamp, d time.Duration) bool {
+	return t.boot-start.boot < d && t.mono-start.mono < d && (t.wall-start.wall).Abs() < d
 }
 
 // Lease tracks how long this node may assume that it is the leader. It is safe for concurrent use.
 type Lease struct {
-	host   *host.Host
-	roster *roster.Roster
-	net    *peernet.Network
+	host        *host.Host
+	roster      *roster.Roster
+	net         *peernet.Network
+	legacyPeers func() bool
 
 	length   time.Duration // 0 if leases are disabled
 	grant    atomic.Pointer[grant]
-	released atomic.Uint64 // last term in which the lease was released
+	released atomic.Pointer[host.Position] // the latest waiver granted, or nil; see Release
 
 	// Counts of Confirm calls that used the lease or fell back to a probe round.
 	used, missed atomic.Uint64
@@ -60,9 +69,10 @@ type Lease struct {
 	}
 }
 
-// NewLease returns a lease. Unless it is enabled, it is never valid.
-func NewLease(h *host.Host, r *roster.Roster, n *peernet.Network, enabled bool) *Lease {
-	l := &Lease{host: h, roster: r, net: n}
+// NewLease returns a lease. Unless it is enabled, it is never valid. legacyPeers reports whether a
+// peer may run release 0.1.0; nil means that none does.
+func NewLease(h *host.Host, r *roster.Roster, n *peernet.Network, enabled bool, legacyPeers func() bool) *Lease {
+	l := &Lease{host: h, roster: r, net: n, legacyPeers: legacyPeers}
 	if !clock.CountsSuspend() {
 		h.Log.Warn("leases are disabled: the kernel or a sandbox denies access to CLOCK_BOOTTIME, which is needed to account for system suspend")
 	} else if enabled {
@@ -118,26 +128,39 @@ func (l *Lease) renew(q *roster.Quorum, others []*roster.Peer) {
 	l.grant.Store(nil)
 }
 
-func (l *Lease) release(term uint64) {
+func (l *Lease) release(waiver host.Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.released.Store(max(l.released.Load(), term))
+	if last := l.released.Load(); last == nil || last.Compare(waiver) < 0 {
+		l.released.Store(&waiver)
+	}
+}
+
+// isReleased reports whether a successor could still use a waiver to depose the leader of term.
+// Once an entry past the waiver is committed, a majority refuses to vote for any log that the
+// waiver covers.
+func (l *Lease) isReleased(term, committed uint64) bool {
+	waiver := l.released.Load()
+	return waiver != nil && waiver.Compare(host.Position{Term: term, Index: committed}) >= 0
 }
 
 // validAt reports whether the lease for the given term was valid at the given time. The caller must
 // read the clock before reading the term, so that a lease released in between does not count.
 func (l *Lease) validAt(now timestamp, term uint64, q *roster.Quorum) bool {
-	if l.length == 0 || l.released.Load() >= term {
+	if l.length == 0 || l.isReleased(term, l.host.Committed()) {
 		return false
 	}
 	if q.Met(roster.SelfBit) {
 		return true // another leader would need this node's vote
 	}
 	g := l.grant.Load()
-	return g != nil && g.term == term && g.quorum == q && now.boot-g.sent.boot < l.length && now.mono-g.sent.mono < l.length
+	return g != nil && g.term == term && g.quorum == q && now.within(g.sent, l.length)
 }
 
-func (l *Lease) now() timestamp { return timestamp{l.host.Clock.Exact(), clock.Mono()} }
+func (l *Lease) now() timestamp {
+	wall := time.Duration(l.host.Clock.WallMilli()) * time.Millisecond
+	return timestamp{l.host.Clock.Exact(), clock.Mono(), wall}
+}
 
 // Confirms reports whether the lease proves that this node was the leader at some point during the
 // call.
@@ -179,44 +202,23 @@ func (l *Lease) Acknowledged(c Claim, term uint64) {
 		return
 	}
 	l.recordAck(c.peer, term, c.sent)
-	q := l.roster.Quorum()
-	if l.missingPromise(q) != "" {
-		q = nil // no lease until all voters make the promise
-	}
-	l.renew(q, l.roster.Others())
+	l.renew(l.roster.Quorum(), l.roster.Others())
 }
 
-// missingPromise describes a voter that is not known to make the lease promise with this node's
-// election timeout. It returns "" if there is no such voter.
-func (l *Lease) missingPromise(q *roster.Quorum) string {
-	if q == nil {
-		return "the cluster membership is not known yet"
-	}
-	for _, c := range q.Configurations() {
-		for _, id := range c.Voters {
-			if id == l.host.ID {
-				continue
-			}
-			p := l.roster.Peer(id)
-			if p == nil {
-				return id + " is not connected"
-			}
-			if why := l.insufficient(p); why != "" {
-				return id + " " + why
-			}
+// tooShort reports whether a peer's promise could end before this node's lease does.
+func (l *Lease) tooShort(promise time.Duration) bool {
+	return promise.Milliseconds() < l.host.ElectionTimeout.Milliseconds()
+}
+
+// shortPromise describes a voter whose acknowledgments do not count toward the lease, or returns
+// "".
+func (l *Lease) shortPromise() string {
+	voters := l.roster.Latest().Voters
+	for _, p := range l.roster.Others() {
+		last, _ := p.LastReport()
+		if last.Election > 0 && l.tooShort(last.Election) && slices.Contains(voters, p.ID) {
+			return fmt.Sprintf("%s has an election timeout of %v", p.ID, last.Election)
 		}
-	}
-	return ""
-}
-
-// insufficient returns the reason why the promise in p's last report is not sufficient for this
-// lease, or "" if it is sufficient.
-func (l *Lease) insufficient(p *roster.Peer) string {
-	switch last, _ := p.LastReport(); {
-	case last.Instance == [16]byte{}:
-		return "has not responded yet"
-	case last.Election.Milliseconds() != l.host.ElectionTimeout.Milliseconds():
-		return fmt.Sprintf("has an election timeout of %v", last.Election)
 	}
 	return ""
 }
@@ -232,31 +234,40 @@ func (*Lease) Dialed(p *roster.Peer, instance [16]byte) {
 }
 
 // promisingProcess returns the ID of the process that receives p's Raft RPCs, provided that it has
-// made the promise with this node's election timeout. Otherwise it returns zero.
+// made the promise for at least this node's election timeout. Otherwise it returns zero.
 func (l *Lease) promisingProcess(p *roster.Peer) [16]byte {
 	last, _ := p.LastReport()
 	dialed := roster.State[raftProcess](p).instance.Load()
-	if dialed == nil || *dialed != last.Instance || last.Election.Milliseconds() != l.host.ElectionTimeout.Milliseconds() {
+	if dialed == nil || *dialed != last.Instance || l.tooShort(last.Election) {
 		return [16]byte{}
 	}
 	return last.Instance
 }
 
-// Release permanently releases the current term's lease and informs p. It must be called
-// before p is asked to campaign.
+// Release suspends the lease and sends p a waiver, which lets p campaign despite the lease promise
+// as long as its log is no longer than this node's is now. If the handover fails, the lease resumes
+// with the next committed entry. Release must be called before p is asked to campaign.
 func (l *Lease) Release(p *roster.Peer) error {
 	term, ok := l.host.ElectedTerm()
 	if !ok {
 		return ErrNotMaster
 	}
-	l.release(term)
+
+	waiver := host.Position{Term: term, Index: math.MaxUint64}
+	request := binary.BigEndian.AppendUint64(nil, term)
+	if l.legacyPeers == nil || !l.legacyPeers() { // in 0.1.0, a waiver covers the whole term
+		waiver.Index = l.host.Raft().LastIndex()
+		request = binary.BigEndian.AppendUint64(request, waiver.Index)
+	}
+	l.release(waiver)
+
 	ctx, cancel := context.WithTimeout(l.host.Ctx, l.host.ContactWindow())
 	defer cancel()
 	c, err := l.net.Dial(ctx, p, peernet.KindRelease)
 	if err != nil {
 		return err
 	}
-	_, err = c.Request(ctx, l.host.ContactWindow(), binary.BigEndian.AppendUint64(nil, term))
+	_, err = c.Request(ctx, l.host.ContactWindow(), request)
 	return err
 }
 
@@ -264,8 +275,8 @@ func (l *Lease) Release(p *roster.Peer) error {
 const (
 	LeaseDisabled = "read-mode"        // leases are disabled
 	LeaseReplica  = "not-master"       // this node is not the established leader
-	LeaseReleased = "handover"         // a handover was started in this term
-	LeaseVoters   = "voters"           // a voter is not known to make the lease promise
+	LeaseReleased = "handover"         // a handover is in progress
+	LeaseVoters   = "voters"           // voters have a shorter election timeout
 	LeaseNoAcks   = "acknowledgements" // no quorum has acknowledged a recent append
 )
 
@@ -288,12 +299,12 @@ func (l *Lease) Stats() LeaseStats {
 		s.Reason, s.Detail = LeaseDisabled, `read-mode is not set to "lease"`
 	case !ok:
 		s.Reason, s.Detail = LeaseReplica, "this node is not the master"
-	case l.released.Load() >= term:
-		s.Reason, s.Detail = LeaseReleased, "the lease was released for a planned failover in this term"
+	case l.isReleased(term, l.host.Committed()):
+		s.Reason, s.Detail = LeaseReleased, "the lease was released for a planned failover"
 	case l.validAt(now, term, q):
 	default:
 		s.Reason, s.Detail = LeaseNoAcks, fmt.Sprintf("no quorum has acknowledged an append within %v", l.length)
-		if why := l.missingPromise(q); why != "" {
+		if why := l.shortPromise(); why != "" {
 			s.Reason, s.Detail = LeaseVoters, why
 		}
 	}

@@ -6,14 +6,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/host"
 	"github.com/holdfast/holdfast/internal/consensus/roster"
 	"github.com/holdfast/holdfast/internal/testkit/idlenode"
 )
 
 const ms = time.Millisecond
 
-// at returns a timestamp in which both clocks read d.
-func at(d time.Duration) timestamp { return timestamp{d, d} }
+// at returns a timestamp in which all clocks read d.
+func at(d time.Duration) timestamp { return timestamp{d, d, d} }
 
 // leaseFixture holds n1's 80 ms lease. Its peers are n2 to n5.
 type leaseFixture struct {
@@ -89,32 +90,34 @@ func TestLeaseStartsAtQuorumSendTime(t *testing.T) {
 	}
 }
 
-// P2: a lease expires as soon as either clock reaches the expiry time.
-func TestLeaseExpiresByEitherClock(t *testing.T) {
+// P2: a lease expires as soon as any clock reaches the expiry time.
+func TestLeaseExpiresByAnyClock(t *testing.T) {
 	l := newLeaseFixture(t)
 	q := l.voters(7)
 	l.acked(2, 3, at(10*ms))
 	l.renew(q, l.peers)
 	for now, want := range map[timestamp]bool{
-		{89 * ms, 89 * ms}:       true,
-		{time.Hour, 20 * ms}:     false, // suspended machine or clock jump
-		{20 * ms, time.Hour}:     false,
-		{-time.Hour, 100 * ms}:   false, // the boot clock jumped back
-		{-time.Hour, 89 * ms}:    true,
-		{90 * ms, 89 * ms}:       false,
-		{89 * ms, 90 * ms}:       false,
-		{time.Hour, time.Hour}:   false,
-		{100 * ms, -1 * ms}:      false,
-		{0, 0}:                   true,
-		{10 * ms, 10*ms + 79*ms}: true,
+		{20 * ms, 20 * ms, time.Hour}:  false, // resumed by a hypervisor
+		{20 * ms, 20 * ms, -time.Hour}: false,
+		{89 * ms, 89 * ms, 0}:          true,
+		{time.Hour, 20 * ms, 0}:        false, // suspended machine or clock jump
+		{20 * ms, time.Hour, 0}:        false,
+		{-time.Hour, 100 * ms, 0}:      false, // the boot clock jumped back
+		{-time.Hour, 89 * ms, 0}:       true,
+		{90 * ms, 89 * ms, 0}:          false,
+		{89 * ms, 90 * ms, 0}:          false,
+		{time.Hour, time.Hour, 0}:      false,
+		{100 * ms, -1 * ms, 0}:         false,
+		{0, 0, 0}:                      true,
+		{10 * ms, 10*ms + 79*ms, 0}:    true,
 	} {
 		if got := l.validAt(now, 3, q); got != want {
 			t.Errorf("at %v: %v", now, got)
 		}
 	}
-	l.acked(2, 3, timestamp{-time.Hour, 50 * ms}) // sent after the jump
+	l.acked(2, 3, timestamp{-time.Hour, 50 * ms, 0}) // sent after the jump
 	l.renew(q, l.peers)
-	if l.validAt(timestamp{60 * ms, 60 * ms}, 3, q) || !l.validAt(timestamp{10*ms - time.Hour, 60 * ms}, 3, q) {
+	if l.validAt(timestamp{60 * ms, 60 * ms, 0}, 3, q) || !l.validAt(timestamp{10*ms - time.Hour, 60 * ms, 0}, 3, q) {
 		t.Error("the next append did not adopt the clock jump")
 	}
 }
@@ -129,15 +132,19 @@ func TestLeaseRequiresEveryCondition(t *testing.T) {
 		"configuration changed": func(l *leaseFixture) (uint64, *roster.Quorum) { return 3, l.voters(7) },
 		"leases disabled":       func(l *leaseFixture) (uint64, *roster.Quorum) { l.length = 0; return 3, q },
 		"withdrawn":             func(l *leaseFixture) (uint64, *roster.Quorum) { l.renew(nil, l.peers); return 3, q },
-		"released":              func(l *leaseFixture) (uint64, *roster.Quorum) { l.release(3); return 3, q },
+		"released":              func(l *leaseFixture) (uint64, *roster.Quorum) { l.release(host.Position{Term: 3}); return 3, q },
 		"renewed after release": func(l *leaseFixture) (uint64, *roster.Quorum) {
-			l.release(3)
+			l.release(host.Position{Term: 3})
 			l.acked(3, 3, now)
 			l.renew(q, l.peers)
 			return 3, q
 		},
-		"later term released": func(l *leaseFixture) (uint64, *roster.Quorum) { l.release(5); l.release(4); return 3, q },
-		"voter removed":       func(l *leaseFixture) (uint64, *roster.Quorum) { l.renew(q, l.peers[1:]); return 3, q },
+		"later term released": func(l *leaseFixture) (uint64, *roster.Quorum) {
+			l.release(host.Position{Term: 5})
+			l.release(host.Position{Term: 4})
+			return 3, q
+		},
+		"voter removed": func(l *leaseFixture) (uint64, *roster.Quorum) { l.renew(q, l.peers[1:]); return 3, q },
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLeaseFixture(t)
@@ -165,7 +172,7 @@ func TestAcksCountOnlyInTheirTerm(t *testing.T) {
 	if l.validAt(at(20*ms), 3, q) || !l.validAt(at(91*ms), 4, q) || l.validAt(at(92*ms), 4, q) {
 		t.Error("acknowledgments of different terms were mixed")
 	}
-	l.release(3) // releasing an earlier term has no effect
+	l.release(host.Position{Term: 3}) // releasing an earlier term has no effect
 	if !l.validAt(at(20*ms), 4, q) {
 		t.Error("releasing one term's lease released the next one's")
 	}
@@ -190,7 +197,7 @@ func TestSoleVoterHasLease(t *testing.T) {
 	if !l.validAt(at(time.Hour), 3, q) {
 		t.Error("no lease")
 	}
-	l.release(3)
+	l.release(host.Position{Term: 3})
 	if l.validAt(at(time.Hour), 3, q) {
 		t.Error("released lease is still valid")
 	}
@@ -236,7 +243,7 @@ func (l *leaseFixture) renewed(meanwhile func(l *leaseFixture, n2 *roster.Peer))
 func nothing(*leaseFixture, *roster.Peer) {}
 
 // P2: an acknowledgment counts only if the process that sent it is known to make the lease promise
-// with the same election timeout.
+// for at least the leader's election timeout.
 func TestAcksFromUnknownProcessesDoNotCount(t *testing.T) {
 	if !promised(t).renewed(nothing) {
 		t.Fatal("no lease in the normal case")
@@ -250,7 +257,7 @@ func TestAcksFromUnknownProcessesDoNotCount(t *testing.T) {
 	for name, f := range map[string]func(l *leaseFixture, n2 *roster.Peer){
 		"different Raft process":      func(l *leaseFixture, p *roster.Peer) { l.Dialed(p, [16]byte{9}) },
 		"different reporting process": func(_ *leaseFixture, p *roster.Peer) { p.RecordReport(promise(9, 100*ms), 0, 1) },
-		"different election timeout":  func(_ *leaseFixture, p *roster.Peer) { p.RecordReport(promise(1, 101*ms), 0, 1) },
+		"shorter election timeout":    func(_ *leaseFixture, p *roster.Peer) { p.RecordReport(promise(1, 99*ms), 0, 1) },
 		"no Raft connection yet":      func(_ *leaseFixture, p *roster.Peer) { roster.State[raftProcess](p).instance.Store(nil) },
 		"no report and no Raft connection": func(_ *leaseFixture, p *roster.Peer) {
 			p.RecordReport(roster.Report{}, 0, 0)
@@ -270,28 +277,24 @@ func TestAcksFromUnknownProcessesDoNotCount(t *testing.T) {
 	}
 }
 
-// There is no lease while any voter's promise is unknown or has a different election timeout.
-func TestLeaseNeedsEveryVotersPromise(t *testing.T) {
-	for want, reported := range map[string]roster.Report{
-		"n3 has not responded yet":            {},
-		"n3 has an election timeout of 250ms": promise(1, 250*ms),
-		"":                                    promise(1, 100*ms),
-	} {
+// The promises of a quorum are enough, whatever the remaining voter has reported.
+func TestLeaseNeedsOnlyQuorumOfPromises(t *testing.T) {
+	for _, reported := range []roster.Report{{}, promise(2, 50*ms), promise(2, 250*ms)} {
 		l := promised(t)
 		l.peers[1].RecordReport(reported, 0, 1)
-		if got := l.missingPromise(l.roster.Quorum()); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-		if got := l.renewed(nothing); got != (want == "") {
-			t.Errorf("%q: has lease = %v", want, got)
+		if !l.renewed(nothing) {
+			t.Errorf("no lease if n3 reports an election timeout of %v", reported.Election)
 		}
 	}
-	l := promised(t)
-	l.roster.OnConfiguration(2, idlenode.Voters("n1", "n2", "n4"))
-	if got := l.missingPromise(l.roster.Quorum()); got != "n4 has not responded yet" {
-		t.Errorf("a new voter: %q", got)
-	}
-	if got := l.missingPromise(nil); got == "" {
-		t.Error("missing configuration was not reported")
+}
+
+// P2: a released lease resumes only once an entry past the waiver is committed.
+func TestLeaseResumesPastWaiver(t *testing.T) {
+	l := newLeaseFixture(t)
+	l.release(host.Position{Term: 3, Index: 20})
+	for committed, want := range map[uint64]bool{19: true, 20: true, 21: false} {
+		if got := l.isReleased(3, committed); got != want {
+			t.Errorf("commit index %d: released = %v", committed, got)
+		}
 	}
 }

@@ -3,6 +3,7 @@ package leadership
 import (
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,10 +25,10 @@ import (
 //
 //   - A new process does not know what its predecessor acknowledged, so it refuses to vote until
 //     one election timeout has elapsed. If the predecessor had a longer timeout, that one applies.
-//   - The promise is waived in a handover. The leader releases its lease for the rest of its term
-//     and tells the successor before asking it to campaign. The successor sets LeadershipTransfer
-//     in its vote requests only for the very next term, so a delayed TimeoutNow cannot break a
-//     later leader's lease.
+//   - The promise is waived in a handover. The leader releases its lease and sends the successor a
+//     waiver before asking it to campaign. The successor sets LeadershipTransfer in its vote
+//     requests only for the very next term, and only while its log ends within the waiver, so a
+//     delayed TimeoutNow cannot break a later lease.
 //
 // The promise uses the monotonic clock, so suspending the machine extends it.
 
@@ -42,7 +43,7 @@ type Promise struct {
 	mu struct {
 		sync.Mutex
 		startup  time.Duration // how long after opening the directory this node must not vote
-		released uint64        // last term whose leader released its lease
+		waiver   host.Position // where the log of the last leader to release its lease ended
 		transfer vote          // last vote requested in a handover
 	}
 }
@@ -84,10 +85,10 @@ var errPromised = errors.New("vote withheld: this node has just started or recen
 // MayVote returns an error if the vote must not be granted now. Raft calls it from its main loop,
 // the same goroutine that records contact with the leader.
 func (p *Promise) MayVote(term uint64, candidate string) error {
-	if p.waived(vote{term, candidate}, p.host.ID) {
+	r := p.host.Raft()
+	if r != nil && p.waived(vote{term, candidate}, p.host.ID, r.LastIndex()) {
 		return nil
 	}
-	r := p.host.Raft()
 	if r == nil || p.forbids(clock.Mono(), clock.Since(r.LastContact()), p.host.ElectionTimeout) {
 		p.withheld.Add(1)
 		return errPromised
@@ -118,20 +119,21 @@ func (p *Promise) dropInherited(election time.Duration) bool {
 }
 
 // waived reports whether a vote is part of a handover, to which the promise does not apply.
-func (p *Promise) waived(v vote, self string) bool {
+func (p *Promise) waived(v vote, self string, lastIndex uint64) bool {
 	if v.candidate == self {
-		return p.MayCampaign(v.term)
+		return p.MayCampaign(v.term, lastIndex)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.transfer == v
 }
 
-// MayCampaign reports whether the leader of term-1 has released its lease.
-func (p *Promise) MayCampaign(term uint64) bool {
+// MayCampaign reports whether the leader of term-1 has released its lease for a successor whose
+// log ends at lastIndex.
+func (p *Promise) MayCampaign(term, lastIndex uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.released+1 == term
+	return p.mu.waiver.Term+1 == term && lastIndex <= p.mu.waiver.Index
 }
 
 // RecordVoteRequest remembers r if it is part of a handover. It must be called before Raft handles
@@ -149,20 +151,25 @@ func (p *Promise) RecordVoteRequest(r *raft.RequestVoteRequest) {
 	p.mu.transfer = vote{r.Term, string(candidate)}
 }
 
-// recordRelease records that the given term's leader has released its lease or does not use leases.
-func (p *Promise) recordRelease(term uint64) {
+// recordWaiver records that a leader has released its lease or does not use leases.
+func (p *Promise) recordWaiver(waiver host.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.released = max(p.mu.released, term)
+	if p.mu.waiver.Compare(waiver) < 0 {
+		p.mu.waiver = waiver
+	}
 }
 
 // HandleRelease answers the message that Lease.Release sends.
 func (p *Promise) HandleRelease(from *peerconn.Hello, request []byte) []byte {
 	f := peerconn.NewDecoder(request)
-	term := f.Uint64()
+	waiver := host.Position{Term: f.Uint64(), Index: math.MaxUint64}
+	if !f.Done() { // release 0.1.0 sends no index
+		waiver.Index = f.Uint64()
+	}
 	if !f.Done() || p.host.Hooks.Partitioned(from.From) != nil {
 		return nil
 	}
-	p.recordRelease(term)
+	p.recordWaiver(waiver)
 	return []byte{1}
 }

@@ -46,31 +46,34 @@ func TestLeasePromiseForbidsVotes(t *testing.T) {
 // handover candidate.
 func TestHandoverWaivesPromiseForOneTerm(t *testing.T) {
 	p := &Promise{}
-	if p.waived(vote{1, "n1"}, "n2") || p.MayCampaign(2) {
+	if p.waived(vote{1, "n1"}, "n2", 20) || p.MayCampaign(2, 20) {
 		t.Error("promise waived without a handover")
 	}
-	p.recordRelease(7)
-	p.recordRelease(5) // delayed message
+	p.recordWaiver(host.Position{Term: 7, Index: 20})
+	p.recordWaiver(host.Position{Term: 5, Index: 20}) // delayed message
+	if p.MayCampaign(8, 21) || p.waived(vote{8, "n1"}, "n1", 21) {
+		t.Error("promise waived although the log has grown past the waiver")
+	}
 	for term, want := range map[uint64]bool{6: false, 7: false, 8: true, 9: false} {
-		if p.waived(vote{term, "n1"}, "n1") != want || p.MayCampaign(term) != want {
+		if p.waived(vote{term, "n1"}, "n1", 20) != want || p.MayCampaign(term, 20) != want {
 			t.Errorf("own vote in term %d: %v", term, !want)
 		}
-		if p.waived(vote{term, "n2"}, "n1") {
+		if p.waived(vote{term, "n2"}, "n1", 20) {
 			t.Errorf("promise waived for another candidate in term %d", term)
 		}
 	}
 	p.RecordVoteRequest(&raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{Addr: []byte("n3")}, Term: 8})
-	if p.waived(vote{8, "n3"}, "n1") {
+	if p.waived(vote{8, "n3"}, "n1", 20) {
 		t.Error("promise waived for an ordinary election")
 	}
 	p.RecordVoteRequest(&raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{Addr: []byte("n3")}, Term: 8, LeadershipTransfer: true})
 	for v, want := range map[vote]bool{{8, "n3"}: true, {9, "n3"}: false, {8, "n4"}: false, {8, "n2"}: false} {
-		if p.waived(v, "n1") != want {
+		if p.waived(v, "n1", 20) != want {
 			t.Errorf("vote %v: %v", v, !want)
 		}
 	}
 	p.RecordVoteRequest(&raft.RequestVoteRequest{Candidate: []byte("n4"), Term: 9, LeadershipTransfer: true}) //nolint:staticcheck // Raft's fallback
-	if !p.waived(vote{9, "n4"}, "n1") {
+	if !p.waived(vote{9, "n4"}, "n1", 20) {
 		t.Error("promise not waived for a candidate without an address")
 	}
 }
@@ -184,8 +187,8 @@ func TestMalformedReleaseIsIgnored(t *testing.T) {
 			_ = near.Close()
 		}()
 		n.Net.Responder(p.HandleRelease)(&peerconn.Conn{Conn: far, Remote: peerconn.Hello{From: "n2"}})
-		if p.mu.released != 0 {
-			t.Errorf("%s: recorded a release for term %d", name, p.mu.released)
+		if p.mu.waiver.Term != 0 {
+			t.Errorf("%s: recorded a release for term %d", name, p.mu.waiver.Term)
 		}
 	}
 	near, far := net.Pipe()
@@ -196,8 +199,8 @@ func TestMalformedReleaseIsIgnored(t *testing.T) {
 		got <- response
 	}()
 	n.Net.Responder(p.HandleRelease)(&peerconn.Conn{Conn: far, Remote: peerconn.Hello{From: "n2"}})
-	if response := <-got; p.mu.released != 7 || !bytes.Equal(response, []byte{0, 1, 1}) {
-		t.Errorf("term %d, response %x", p.mu.released, response)
+	if response := <-got; !p.MayCampaign(8, 1<<40) || !bytes.Equal(response, []byte{0, 1, 1}) {
+		t.Errorf("term %d, response %x", p.mu.waiver.Term, response)
 	}
 }
 

@@ -71,6 +71,8 @@ type Config struct {
 	Space           datadir.SpaceConfig
 	FSM             raft.FSM
 	Source          Source
+	// LegacyPeers reports whether another member may run release 0.1.0. It may be nil.
+	LegacyPeers func() bool
 	// Busy reports whether a long request is running on this node, in which case a blocked state
 	// machine is not a fault. It must be cheap and may be nil.
 	Busy    func() bool

@@ -191,3 +191,6 @@ func (c *pausedConn) Write(b []byte) (int, error) {
 
 // Keyring returns the node's secrets.
 func (n *Node) Keyring() *datadir.Keyring { return n.store.Secrets }
+
+// ReleaseLease starts a handover whose TimeoutNow request is delayed.
+func (n *Node) ReleaseLease(id string) error { return n.lease.Release(n.roster.Peer(id)) }

@@ -133,41 +133,48 @@ func (c *testCluster) isolatedLeaseExpires(t *testing.T) bool {
 	return calls.Load() > 0
 }
 
-// Reads fall back to probe rounds while a voter has a different election timeout, and leases resume
-// when the timeouts match.
-func TestLeaseIsOffWhileElectionTimeoutsDiffer(t *testing.T) {
+// P2: a leader falls back to probe rounds if its peers have a shorter election timeout, but not if
+// they have a longer one.
+func TestLeaseNeedsPromisesThatOutlastIt(t *testing.T) {
 	t.Parallel()
 	needLeases(t)
 	simulate(t, func(t *testing.T) {
-		other := 2 * testElection
 		c := startCluster(t, func(cfg *raftnode.Config) {
 			withLeases(cfg)
 			if cfg.NodeID == "n3" {
-				cfg.ElectionTimeout = other
+				cfg.ElectionTimeout = 2 * testElection
 			}
 		})
-		want := map[bool]string{
-			false: fmt.Sprint("n3 has an election timeout of ", 2*testElection), true: fmt.Sprint("n1 has an election timeout of ", testElection),
+		elect := func(id string) *member {
+			c.eventually(id+" leads", func() bool {
+				l := c.leader()
+				if l.id != id {
+					_ = l.node.HandOver(id) // retried
+				}
+				return l.id == id
+			})
+			return c.members[id]
 		}
+
+		l := elect("n3")
 		c.eventually("a fallback to probe rounds", func() bool {
-			l := c.leader()
 			s := l.node.Stats().Lease
 			if s.Reason == "" {
-				t.Errorf("%s has a lease", l.id)
+				t.Error("n3 has a lease")
 			}
-			return s.Reason == leadership.LeaseVoters && s.Detail == want[l.id == "n3"] &&
+			return s.Reason == leadership.LeaseVoters && s.Detail == fmt.Sprint("n1 has an election timeout of ", testElection) &&
 				confirm(l, time.Second) == nil && l.node.Stats().Lease.Missed > 0
 		})
-		other = testElection
-		c.kill("n3")
-		c.members["n3"].cfg.ElectionTimeout = testElection
-		c.start("n3")
+
+		elect("n1")
+		c.kill("n2")
+		pause(testElection)
 		c.awaitLease()
 	})
 }
 
-// The lease stays valid with one of three nodes down. However, a leader that has never heard from
-// that node has no lease until the node responds.
+// The lease stays valid with one of three nodes down, even if the leader has never heard from that
+// node.
 func TestLeaseWithOneNodeDown(t *testing.T) {
 	t.Parallel()
 	needLeases(t)
@@ -182,14 +189,6 @@ func TestLeaseWithOneNodeDown(t *testing.T) {
 		c.kill(rest[1].id)
 		c.start(l.id)
 		c.start(rest[1].id)
-		c.eventually("the leader reports the silent voter", func() bool {
-			s := c.leader().node.Stats().Lease
-			if s.Reason == "" {
-				t.Error("lease granted without a response from every voter")
-			}
-			return s.Reason == leadership.LeaseVoters && s.Detail == rest[0].id+" has not responded yet"
-		})
-		c.start(rest[0].id)
 		c.awaitLease()
 	})
 }
@@ -248,9 +247,9 @@ func TestHandoverMovesTheLease(t *testing.T) {
 	})
 }
 
-// P2: after a failed handover, the leader has no lease for the rest of the term, because its
-// TimeoutNow may still be in flight. It uses probe rounds to confirm its leadership instead.
-func TestFailedHandoverLeavesNoLease(t *testing.T) {
+// P2: after a failed handover, the lease resumes in the same term, and the TimeoutNow request that
+// may still be in flight can no longer break it.
+func TestLeaseResumesAfterFailedHandover(t *testing.T) {
 	t.Parallel()
 	needLeases(t)
 	simulate(t, func(t *testing.T) {
@@ -259,25 +258,21 @@ func TestFailedHandoverLeavesNoLease(t *testing.T) {
 		next := c.others(l)[0]
 		c.eventually("the successor has the whole log", func() bool { return l.node.Acked(next.id) == l.node.Stats().LastIndex })
 		term := l.node.Stats().Term
-		c.wires.isolate(next.id, l.id)
-		if err := l.node.HandOver(next.id); err == nil {
-			t.Fatal("the handover succeeded")
+		if err := l.node.ReleaseLease(next.id); err != nil {
+			t.Fatal(err)
 		}
-		c.wires.heal()
+		pause(testElection)
 		if s := l.node.Stats().Lease; s.Reason != leadership.LeaseReleased {
-			// The handover may also have failed before TimeoutNow was sent.
-			t.Fatalf("after the handover: %+v", s)
+			t.Fatalf("while the successor holds a waiver: %+v", s)
 		}
-		for range 20 {
-			s := l.node.Stats().Lease
-			same := l.node.Stats().Term == term // if so, s describes the original term
-			if same && s.Reason != leadership.LeaseReleased && s.Reason != leadership.LeaseReplica {
-				c.t.Errorf("in the same term: %+v", s)
-				return
-			}
-			c.leader() // Confirm succeeds through a probe round
-			pause(testElection / 20)
+
+		if err := l.node.AwaitTransferEnd(t.Context()); err != nil {
+			t.Fatal(err)
 		}
+		if s := l.node.Stats(); s.Lease.Reason != "" || s.Term != term {
+			t.Fatalf("after the handover of term %d has failed: term %d, %+v", term, s.Term, s.Lease)
+		}
+		c.checkTimeoutNowFails(l, next)
 	})
 }
 
@@ -289,24 +284,28 @@ func TestDelayedTimeoutNowWinsNoElection(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t, withLeases)
 		l := c.awaitLease()
-		target := c.others(l)[0]
-		c.eventually("the target has the whole log", func() bool { return l.node.Acked(target.id) == l.node.Stats().LastIndex })
-		before := target.node.Stats()
-		// Send TimeoutNow without releasing the lease first.
-		if err := l.node.SendTimeoutNow(target.id); err != nil {
-			t.Fatal(err)
-		}
-		c.eventually("the target withholds its own vote", func() bool {
-			s := target.node.Stats()
-			return s.Lease.Withheld > before.Lease.Withheld || s.Elections > before.Elections
-		})
-		if s := target.node.Stats(); s.Elections > before.Elections {
-			c.checkLeaseExpired(l, target)
-			t.Errorf("elected in term %d", s.Term)
-		}
-		c.put("a", "1")
-		c.awaitLease()
+		c.checkTimeoutNowFails(l, c.others(l)[0])
 	})
+}
+
+// checkTimeoutNowFails sends TimeoutNow without releasing the lease first.
+func (c *testCluster) checkTimeoutNowFails(l, target *member) {
+	c.t.Helper()
+	c.eventually("the target has the whole log", func() bool { return l.node.Acked(target.id) == l.node.Stats().LastIndex })
+	before := target.node.Stats()
+	if err := l.node.SendTimeoutNow(target.id); err != nil {
+		c.t.Fatal(err)
+	}
+	c.eventually("the target withholds its own vote", func() bool {
+		s := target.node.Stats()
+		return s.Lease.Withheld > before.Lease.Withheld || s.Elections > before.Elections
+	})
+	if s := target.node.Stats(); s.Elections > before.Elections {
+		c.checkLeaseExpired(l, target)
+		c.t.Errorf("elected in term %d", s.Term)
+	}
+	c.put("a", "1")
+	c.awaitLease()
 }
 
 // checkLeaseExpired checks that the old leader has no lease once another node leads.

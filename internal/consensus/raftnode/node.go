@@ -145,7 +145,7 @@ func (n *Node) open() (err error) {
 	}
 	n.prober = probe.New(h, n.roster, n.net)
 	n.confirm = leadership.NewConfirmer(h, n.roster, n.prober, cfg.Observe.Round)
-	n.lease = leadership.NewLease(h, n.roster, n.net, cfg.Lease)
+	n.lease = leadership.NewLease(h, n.roster, n.net, cfg.Lease, cfg.LegacyPeers)
 	n.delivery = transport.NewDelivery(h, n.roster)
 	n.election = transport.NewElectionTimer(h, n.disk.lastVoteSync)
 	n.bootstrap = bootstrap.New(h, store, n.roster, n.net, *cfg.bootstrapConfig())

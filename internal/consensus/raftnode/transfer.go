@@ -184,8 +184,9 @@ func (n *Node) Transfer(ctx context.Context, id string) error {
 }
 
 // AwaitTransferEnd waits for the outcome of a failed Transfer. It returns nil once Raft has
-// committed an entry, which proves that this node is still the leader. It returns ErrStuck if Raft
-// will never accept entries again, in which case the process must be restarted.
+// committed an entry, which proves that this node is still the leader and restores its lease. It
+// returns ErrStuck if Raft will never accept entries again, in which case the process must be
+// restarted.
 func (n *Node) AwaitTransferEnd(ctx context.Context) error {
 	const longest = peernet.RPCTimeout + 2*time.Second // Raft's request to the successor times out by then
 	ctx, cancel := context.WithTimeout(ctx, longest)

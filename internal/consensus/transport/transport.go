@@ -419,7 +419,7 @@ func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	if !args.LeadershipTransfer && t.Delivery.abstains(clock.Mono()) {
 		return errAbstains
 	}
-	if args.LeadershipTransfer && !t.Promise.MayCampaign(args.Term) {
+	if args.LeadershipTransfer && !t.Promise.MayCampaign(args.Term, args.LastLogIndex) {
 		plain := *args // args is shared with the requests to other peers
 		plain.LeadershipTransfer = false
 		args = &plain
@@ -427,8 +427,7 @@ func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	return retryStale(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 }
 
-// TimeoutNow asks a peer to campaign. It first releases the lease for this term, and the lease
-// stays released even if the request is lost.
+// TimeoutNow asks a peer to campaign. It first releases the lease.
 func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	p, err := t.recipient(id)
 	if err != nil {
