@@ -3,15 +3,17 @@ package raftfsm
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 func queueOf(sizes ...int) *partQueue {
 	q := &partQueue{}
 	for _, n := range sizes {
-		q.push(part{}, n)
+		q.push(part{batch: command.NewBatch()}, n)
 	}
 	return q
 }
@@ -88,8 +90,8 @@ func TestLingerIsBounded(t *testing.T) {
 	}
 }
 
-// After repeated timeouts, the Proposer lingers only once every 65 entries, and one successful
-// linger resets the backoff. Calling ready several times before a send does not affect the backoff.
+// After repeated timeouts, the Proposer lingers only once every 257 entries, and a successful
+// linger is followed by another. Calling ready several times before a send changes nothing.
 func TestLingerBacksOffAfterTimeouts(t *testing.T) {
 	var c batching
 	send := func(q *partQueue) {
@@ -112,12 +114,12 @@ func TestLingerBacksOffAfterTimeouts(t *testing.T) {
 		}
 	}
 	var got []int
-	for range 9 {
+	for range 11 {
 		got = append(got, between())
 		c.until = clock.Mono() - 1
 		send(queueOf(1))
 	}
-	if want := []int{0, 1, 3, 7, 15, 31, 63, 64, 64}; !slices.Equal(got, want) {
+	if want := []int{0, 1, 3, 7, 15, 31, 63, 127, 255, 256, 256}; !slices.Equal(got, want) {
 		t.Errorf("%v entries between lingers, want %v", got, want)
 	}
 	between()
@@ -134,7 +136,7 @@ func TestQueueTracksItsSize(t *testing.T) {
 		t.Fatal(q.bytes)
 	}
 	q.drop(0, 2)
-	q.push(part{from: 7}, 50000)
+	q.push(part{batch: command.NewBatch(), from: 7}, 50000)
 	if q.bytes != 54300 || len(q.parts) != 3 || q.parts[2].from != 7 {
 		t.Fatalf("%+v", q)
 	}
@@ -142,4 +144,21 @@ func TestQueueTracksItsSize(t *testing.T) {
 	if q.bytes != 0 || len(q.parts) != 0 {
 		t.Fatalf("%+v", q)
 	}
+}
+
+// The next entry waits for a batch that is known to follow, even while lingering is suspended, but
+// not forever.
+func TestEntryWaitsForAwaitedBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, woken := batching{skips: 5, awaited: map[int64]bool{7: true}}, make(chan struct{})
+		c.linger(3, time.Second, func() { close(woken) })
+		if c.ready(queueOf(1, 1, 1), 0) {
+			t.Error("ready although a connection is about to submit")
+		}
+
+		<-woken
+		if !c.ready(queueOf(1), 0) {
+			t.Error("still waiting after the timeout")
+		}
+	})
 }

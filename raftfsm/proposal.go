@@ -78,7 +78,7 @@ type proposal struct {
 		sentAt    time.Duration // clock.Mono when the entry was handed to Raft
 		timer     *clock.Timer  // commit timeout; started when the proposal is sent
 		claimedAt time.Duration // clock.Mono when the FSM started applying the entry
-		queued    int           // number of queued batches when the FSM claimed the proposal
+		expected  int           // number of senders to linger for once the entry is applied
 		evicts    bool          // the entry evicts keys
 		turn      bool          // the entry holds the parts counted in turns.owed
 	}

@@ -151,6 +151,7 @@ func NewProposer(cfg ProposerConfig) *Proposer {
 		cfg.Samples = func() int { return defaultSamples }
 	}
 	p := &Proposer{cfg: cfg, process: random64(), wake: make(chan struct{}, 1), expireNow: make(chan struct{}, 1)}
+	p.mu.batching.awaited = map[int64]bool{}
 	p.evictor = store.NewEvictor(cfg.FSM.cfg.Store, random64())
 	fl := cfg.FSM.proposals
 	fl.mu.Lock()
@@ -191,6 +192,7 @@ func (p *Proposer) Submit(b *command.Batch) {
 		return
 	}
 	p.mu.queue.push(all, size)
+	delete(p.mu.batching.awaited, b.Origin)
 	ready := p.readyLocked()
 	p.mu.Unlock()
 	if ready {
@@ -550,8 +552,23 @@ func (p *Proposer) reject(t part) {
 // claimed is called by the FSM before it applies a proposal.
 func (p *Proposer) claimed(f *proposal) {
 	p.mu.Lock()
-	f.sched.queued, f.sched.claimedAt = len(p.mu.queue.parts), clock.Mono()
-	p.mu.Unlock()
+	defer p.mu.Unlock()
+
+	// This is the last chance to inspect the batches, which are reused once they complete.
+	f.sched.expected, f.sched.claimedAt = p.mu.queue.senders, clock.Mono()
+	for i := range f.parts {
+		t := &f.parts[i]
+		if t.to < t.total {
+			f.sched.expected++ // the remainder
+			continue
+		}
+
+		_, next := t.senders()
+		f.sched.expected += next
+		if t.batch.Backlog.HasWrite.Load() {
+			p.mu.batching.awaited[t.batch.Origin] = true
+		}
+	}
 }
 
 // applied is called by the FSM after it has applied a proposal and completed its requests.
@@ -562,7 +579,7 @@ func (p *Proposer) applied(f *proposal) {
 	f.sched.timer.Stop()
 	p.removeLocked(f)
 	if len(p.mu.inFlight) == 0 && len(f.parts) > 0 {
-		p.mu.batching.linger(len(f.parts)+f.sched.queued, clock.Mono()-f.sched.sentAt, p.notify)
+		p.mu.batching.linger(f.sched.expected, clock.Mono()-f.sched.sentAt, p.notify)
 	}
 	open := p.mu.open && f.epoch == p.mu.epoch
 	var rejected, deferred []part

@@ -204,16 +204,14 @@ func (c *client) runPipeline(cmds []resp.Command) error {
 		c.applyLimits()
 	}
 	c.pushes.sendInvalidations() // send pending invalidations ahead of this pipeline's replies
-	for i := range cmds {
-		c.handle(cmds[i].Args)
-		if c.sess.track.caching && c.tx == nil {
-			c.sess.track.endCaching(cmds[i].Args[0])
-		}
-		if c.lc.closing || c.replies.err != nil {
-			break
-		}
+
+	for handled := 0; len(cmds) > 0 && c.handleAll(cmds); {
+		handled += len(cmds)
+		cmds = c.readAhead(handled < maxExtendedPipeline)
 	}
 	c.runSegment()
+	c.seg.endPipeline()
+
 	c.pushes.awaitRegistered()
 	c.pushes.sendInvalidations()
 	c.record.EndPipeline()
@@ -229,10 +227,26 @@ func (c *client) runPipeline(cmds []resp.Command) error {
 	return c.replies.flush()
 }
 
+// handleAll dispatches commands in order. It returns false if the connection is closing.
+func (c *client) handleAll(cmds []resp.Command) bool {
+	for i := range cmds {
+		c.handle(cmds[i].Args)
+		if c.sess.track.caching && c.tx == nil {
+			c.sess.track.endCaching(cmds[i].Args[0])
+		}
+		if c.lc.closing || c.replies.err != nil {
+			return false
+		}
+	}
+	return true
+}
+
 const closeTimeout = time.Second
 
 // finish closes the connection and releases its resources.
 func (c *client) finish() {
+	c.seg.releaseRemoval()
+	c.srv.cfg.Removals.Release(c.seg.ahead.removal)
 	c.pushes.stop()
 	c.out.Drain(closeTimeout)
 	if (c.lc.is(stateLinger) || c.lc.draining.Load()) && c.sock.CloseWrite() {

@@ -37,8 +37,8 @@ type Config struct {
 	Identity infoapi.Identity
 	// Sentinel is true for the Sentinel port.
 	Sentinel bool
-	// LocalReads disables leadership confirmation for reads. It corresponds to read-mode "local".
-	LocalReads bool
+	// ReadMode is the value of read-mode. The default is config.ReadQuorum.
+	ReadMode string
 	// Runtime holds the initial runtime parameters; see Server.Reconfigure.
 	Runtime RuntimeConfig
 
@@ -76,6 +76,15 @@ type Config struct {
 
 	// Waiters tracks blocked commands such as BLPOP. If it is nil, such commands never block.
 	Waiters *blocking.Waiters
+
+	// Removals tracks the keys that are about to be deleted. If nil, the server creates its own
+	// table.
+	Removals *blocking.Removals
+	// Withdraw takes a submitted batch back if it is still queued, and reports whether it did. It
+	// may be nil.
+	Withdraw func(b *command.Batch) bool
+	// Renewals lets the master answer TTL renewals without the log. It may be nil.
+	Renewals Renewals
 
 	// Primacy returns the cluster's primacy state. It is called for every write and must be
 	// cheap. If it is nil, the cluster has no peer.
@@ -190,6 +199,8 @@ func (c Config) withDefaults() Config {
 	c.Clock = cmp.Or(c.Clock, clock.Clock(clock.System{}))
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	c.ReadBarrier = cmp.Or(c.ReadBarrier, c.Confirm)
+	c.ReadMode = cmp.Or(c.ReadMode, config.ReadQuorum)
+	c.Removals = cmp.Or(c.Removals, blocking.NewRemovals())
 	if c.Latency == nil {
 		c.Latency = latency.NewEvents(func() int64 { return c.Clock.WallMilli() / 1000 })
 	}
@@ -221,6 +232,14 @@ func (t RuntimeConfig) withDefaults() RuntimeConfig {
 // within its own timeout.
 type Submitter interface {
 	Submit(b *command.Batch)
+}
+
+// Renewals supports the TOUCHAFTER option of session policies.
+type Renewals interface {
+	// SkipsRenewals reports whether any policy has the option. It must be cheap.
+	SkipsRenewals() bool
+	// CountSkippedRenewals records that n renewals were answered without the log.
+	CountSkippedRenewals(n int)
 }
 
 // Confirmer confirms that the node is still the master.

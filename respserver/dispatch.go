@@ -115,7 +115,7 @@ func (c *client) newCall(e *entry, args [][]byte) command.Call {
 
 func (c *client) addLogStep(s *step) {
 	s.kind, s.tracked = stepLog, s.call.Spec.Do.Script != nil && c.sess.track.tracksReads()
-	if err := checkEntrySize(c, s); err != nil {
+	if err := checkEntrySize(c, s.request()); err != nil {
 		c.reject(s.call.entry, err, s.muted)
 		return
 	}
@@ -167,10 +167,13 @@ func (c *client) sendReply(v resp.Value, muted bool) {
 	c.replies.write(v, muted)
 }
 
+// isPrompt reports whether a local command can run while earlier commands are still pending.
+func isPrompt(s *command.Spec) bool { return s.Flags&(command.FlagFast|command.FlagNoQueue) != 0 }
+
 // runLocal runs a local command and replies. If the command may be slow or may affect earlier
 // commands, the pending segment runs first.
 func (c *client) runLocal(s *step) {
-	prompt := s.call.Spec.Flags&(command.FlagFast|command.FlagNoQueue) != 0 || s.call.entry.isCaching
+	prompt := isPrompt(s.call.Spec) || s.call.entry.isCaching
 	if !prompt && !c.runSegmentBefore(s.call.entry, s.muted) {
 		return
 	}

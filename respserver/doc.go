@@ -7,7 +7,8 @@
 //   - server.go accepts connections and enforces timeouts. client.go serves one connection, and
 //     lifecycle.go controls when it blocks, parks and closes. Package clientconn does the I/O.
 //   - input.go reads requests. dispatch.go, prechecks.go, segment.go and transaction.go execute
-//     them, using localstate.go for reads. reply.go encodes the replies.
+//     them, using localstate.go for reads and batch.go for writes. reply.go encodes the replies.
+//   - readahead.go reads on while a batch waits, and shortcut.go answers what need not wait for it.
 //   - auth.go authenticates clients. cmd_*.go contain command handlers and their specs.
 //   - apis.go presents a connection to the packages in internal/frontend that implement the
 //     commands that observe or administer. stats.go reports executed commands to them.
@@ -22,12 +23,12 @@
 //
 //   - A segment of reads needs one leadership confirmation. The reads then run in bounded chunks,
 //     each under one view of the store.
-//   - A segment of writes, possibly mixed with O(1) reads, is submitted as one command.Batch. The
-//     reads run inline while the log entry is applied.
+//   - A segment of writes, possibly mixed with reads, is submitted as one command.Batch. The reads
+//     run while the log entry is applied.
 //
-// A segment runs at the end of the pipeline, or when the next command cannot join it: a long read
-// after a write, a write after a long read, or a local command that is neither fast nor part of
-// transaction control. Replies are always encoded in command order.
+// A segment runs at the end of the pipeline, or when the next command cannot join it: a read such
+// as KEYS after a write, the first write after a long read, or a local command that is neither fast
+// nor part of transaction control. Replies are always encoded in command order.
 //
 // # Client-side caching
 //

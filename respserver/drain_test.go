@@ -383,7 +383,7 @@ func TestForwardingNodeForwardsReadsAndWrites(t *testing.T) {
 // without a read barrier, even if read-mode is set to "local" (P2).
 func TestForwardingNodeIgnoresLocalReads(t *testing.T) {
 	t.Parallel()
-	r := start(t, withForwarding(fakeForwarder{}), func(c *respserver.Config) { c.LocalReads = true })
+	r := start(t, withForwarding(fakeForwarder{}), func(c *respserver.Config) { c.ReadMode = "local" })
 	r.dial(t).want("GET a", "null")
 	if views := r.node.views.Load(); views != 0 {
 		t.Errorf("%d local reads", views)

@@ -131,6 +131,7 @@ func startFullStackOn(tb testing.TB, ln net.Listener, changes ...func(*respserve
 		running.Wait()
 	})
 	cfg.Table, cfg.Submit, cfg.Confirm, cfg.Roles, cfg.Data = table, w.proposer, w, w, fullStackState{w.fsm, w.proposer}
+	cfg.Withdraw, cfg.Renewals = w.proposer.Withdraw, w.fsm
 	cfg.Level, cfg.SizeOf, cfg.Runtime.MaxEntryBytes = w.fsm.Level, raftfsm.SizeOf, int(settings.MaxEntryBytes)
 	w.establish(tb)
 	w.initUsers(tb, table)

@@ -8,11 +8,12 @@ import (
 // input reads a client's requests and accounts for their memory before each read. Unless noted
 // otherwise, it is owned by the connection's goroutine.
 type input struct {
-	srv  *Server
-	sock *clientconn.Socket
-	lc   *lifecycle
-	info *clientInfo
-	rd   *resp.Reader // parses the bytes that Read returns
+	srv       *Server
+	sock      *clientconn.Socket
+	lc        *lifecycle
+	info      *clientInfo
+	rd        *resp.Reader // parses the bytes that Read returns
+	interrupt func()       // sock.Interrupt, bound once to avoid allocations
 
 	requests  clientconn.Account // memory of unexecuted requests; safe for concurrent use
 	published usage              // last value published to info

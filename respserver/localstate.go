@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/store"
 )
@@ -23,7 +24,7 @@ type localState struct {
 // Reads may be stale on a replica, or on the master if read-mode is set to "local". A forwarding
 // replica ignores read-mode, because it may not have applied the connection's own writes yet.
 func (l *localState) isLinearizable() bool {
-	return l.role.Forward || l.role.Master && !l.srv.cfg.LocalReads
+	return l.role.Forward || l.role.Master && l.srv.cfg.ReadMode != config.ReadLocal
 }
 
 // awaitReadBarrier waits until the local state is recent enough for the next reads and reports

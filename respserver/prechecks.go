@@ -187,12 +187,12 @@ func rejectHTTP(c *client, name []byte) bool {
 	return true
 }
 
-func checkEntrySize(c *client, s *step) error {
+func checkEntrySize(c *client, r command.Request) error {
 	cfg := &c.srv.cfg
 	if cfg.SizeOf == nil {
 		return nil
 	}
-	c.seg.sizeProbe = s.request()
+	c.seg.sizeProbe = r
 	size := cfg.SizeOf(&c.seg.sizeProbe)
 	c.seg.sizeProbe = command.Request{}
 	if size > c.srv.runtimeConfig().MaxEntryBytes {

@@ -1,6 +1,7 @@
 package respserver
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -34,6 +35,7 @@ type step struct {
 	tx       *transaction // set for EXEC
 	reply    resp.Value
 	kind     stepKind
+	long     bool          // a read that must not run inline
 	muted    bool          // the reply is suppressed
 	rejected bool          // the command was not executed, and reply holds the error
 	runTime  time.Duration // execution time; 0 if too short to measure
@@ -60,13 +62,14 @@ func (s *step) isTracked() bool { return s.tracked || s.tx != nil && s.tx.tracke
 // isLogged reports whether s must go through the log.
 func (s *step) isLogged() bool { return s.kind == stepLog && (s.tx == nil || s.tx.hasLogged) }
 
-// sentBack reports whether s is a forwarded read that the master has left to this node.
+// sentBack reports whether s is a read that was left for this node to execute, by the master
+// or by collect.
 func (s *step) sentBack() bool {
 	return s.rejected && isError(s.reply, resp.ErrReadLocally) && !s.isLogged()
 }
 
-// segment collects consecutive commands that execute together. If it contains writes, its reads are
-// short and run inline with the log entry. The steps' arguments alias the reader's buffer, which is
+// segment collects consecutive commands that execute together. If it contains writes, they and the
+// reads between them form a batch. The steps' arguments alias the reader's buffer, which is
 // overwritten after the pipeline.
 type segment struct {
 	srv   *Server
@@ -85,6 +88,11 @@ type segment struct {
 	readSteps   int             // number of other unanswered steps
 	hasLongRead bool            // one of the reads must not run inline
 	executing   bool
+
+	submitted bool              // the batch has been submitted, and its results are yet to be collected
+	removal   *blocking.Removal // the keys that the current or next batch removes
+	ahead     backlog           // the commands that have arrived behind the current pipeline
+	shared    int               // positive while the connection counts as shared; see sharedPipelines
 
 	timing struct {
 		started  time.Duration       // time of the first step or of the last reply encoding
@@ -130,11 +138,25 @@ func (g *segment) add(s *step) {
 		g.timing.started = now()
 	}
 	g.steps = append(g.steps, *s)
-	if s.kind == stepLog {
+	g.count(s)
+}
+
+func (g *segment) count(s *step) {
+	switch s.kind {
+	case stepAnswered:
+	case stepLog:
 		g.logSteps++
-		return
+	default:
+		g.readSteps++
+		g.hasLongRead = g.hasLongRead || s.long
 	}
-	g.readSteps++
+}
+
+func (g *segment) recount() {
+	g.logSteps, g.readSteps, g.hasLongRead = 0, 0, false
+	for i := range g.steps {
+		g.count(&g.steps[i])
+	}
 }
 
 func (g *segment) clear() {
@@ -144,7 +166,7 @@ func (g *segment) clear() {
 		clear(g.steps)
 		g.steps = g.steps[:0]
 	}
-	g.logSteps, g.readSteps, g.hasLongRead = 0, 0, false
+	g.recount()
 }
 
 func (g *segment) fail(from, to int, reply resp.Value) {
@@ -199,6 +221,13 @@ func (g *segment) run(r *store.Reader) {
 		switch {
 		case s.kind == stepAnswered, s.skipThrottled():
 			continue
+		case s.kind == stepLog:
+			reply, skipped := s.call.SkipRenewal(r)
+			if !skipped {
+				g.cursor.to = i
+				return
+			}
+			s.reply = reply
 		case s.kind == stepExec:
 			s.reply = s.tx.exec.Read(r, g)
 		case s.read != nil:
@@ -271,99 +300,21 @@ func (g *segment) runFrozen() {
 	}
 }
 
-// submit executes steps[from:] and waits for them to complete. If this node turns out to have been
-// deposed, the steps that it has not executed are passed on to the next master. They are always the
-// last ones, because the Proposer executes nothing after a request that it has rejected.
-func (g *segment) submit(from int) {
-	if g.noMaster {
-		g.fail(from, len(g.steps), errNoMasterReply)
-		return
-	}
-
-	g.track.remember(g.steps[from:])
-	g.submitBatch(from, false)
-
-	for i := from; i < len(g.steps) && !g.inDoubt; i++ {
-		if s := &g.steps[i]; s.rejected && isError(s.reply, resp.ErrReadOnly) {
-			g.submitBatch(i, true)
-			return
-		}
-	}
-}
-
-// submitBatch submits steps[from:] as one batch and waits for it to complete.
-func (g *segment) submitBatch(from int, again bool) {
-	if g.batch == nil {
-		g.batch = command.NewBatch()
-		g.batch.Abandoned = g.state.lc.sock.HungUp
-		g.batch.Origin = g.id
-	}
-	b := g.batch
-	b.Resubmitted, b.ExpectsMaster, b.Caching = again, g.state.lc.sawMaster.Load(), g.track.on
-	for i := from; i < len(g.steps); i++ {
-		if s := &g.steps[i]; s.kind != stepAnswered {
-			b.Requests = append(b.Requests, s.request())
-		}
-	}
-	lc := g.state.lc
-	lc.waitStart.Store(g.srv.waitTick.Load())
-	defer lc.waitStart.Store(0)
-	g.srv.cfg.Submit.Submit(b)
-	select {
-	case <-b.Done():
-	// The batch still references the arguments, so the connection must close.
-	case <-lc.ctx.Done():
-		g.batch, g.inDoubt = nil, true
-		g.fail(from, len(g.steps), errInDoubtReply)
-		return
-	}
-	n := 0
-	for i := from; i < len(g.steps); i++ {
-		if s := &g.steps[i]; s.kind != stepAnswered {
-			r := &b.Requests[n]
-			s.reply, s.runTime, s.rejected = r.Reply, r.Duration, r.Outcome == command.Rejected
-			g.timing.measured += r.Duration
-			if r.Exec != nil {
-				for i := range r.Exec.Durations {
-					g.timing.measured += r.Exec.Durations[i]
-				}
-			}
-			g.inDoubt = g.inDoubt || r.Outcome == command.InDoubt
-			n++
-		}
-	}
-	g.wrote = g.wrote || g.logSteps > 0
-	b.Reset()
-	if cap(b.Requests) > maxRetainedSteps {
-		g.batch = nil
-	}
-}
-
-// firstRetry returns the index of the first step after steps[from] that must be resubmitted, or
-// len(steps) if there is none. A step is resubmitted if it was throttled, or if earlier replies
-// used up the batch's reply memory.
-func (g *segment) firstRetry(from int) int {
-	for i := from + 1; i < len(g.steps); i++ {
-		s := &g.steps[i]
-		if s.kind == stepAnswered || !s.rejected || !s.reply.IsError() {
-			continue
-		}
-		if why := resp.Error(s.reply.Bytes()); why.Resubmits() || why == resp.ErrReplyTooBig && g.logSteps == 0 {
-			return i
-		}
-	}
-	return len(g.steps)
-}
-
-// addStep adds s to the segment. A long read would block the log, so it never shares a segment with
-// writes; if necessary, the pending steps run first.
+// addStep adds s to the segment, after running the pending steps if s cannot join them. long is
+// true for a read that must not run inline.
 func (c *client) addStep(s *step, long bool) {
 	g := &c.seg
-	if (long && g.logSteps > 0 || g.hasLongRead && s.kind == stepLog) && !c.runSegmentBefore(s.call.entry, s.muted) {
+	s.long = long
+
+	split := s.kind == stepLog && g.hasLongRead
+	if g.logSteps > 0 {
+		split = long && !c.mayLogRead(s)
+	}
+	if split && !c.runSegmentBefore(s.call.entry, s.muted) {
 		return
 	}
+
 	g.add(s)
-	g.hasLongRead = g.hasLongRead || long
 }
 
 // runSegmentBefore runs the pending segment ahead of command e. If an earlier command's outcome is
@@ -429,7 +380,10 @@ func (c *client) runViaLog() {
 			c.await(s)
 		}
 		to = len(g.steps)
-		if !c.seg.inDoubt && retried {
+		switch {
+		case !retried:
+			g.fail(from, to, errThrottledReply)
+		case !g.inDoubt:
 			to = g.firstRetry(from)
 		}
 		c.encode(from, to)
@@ -457,25 +411,32 @@ func (c *client) readLocally(from int) (to int) {
 	return to
 }
 
-// runReads executes a read-only segment. It encodes each view's replies before opening the next
-// view, so that large replies do not accumulate.
-func (c *client) runReads() {
+// runReads executes the segment without the log, and returns the number of steps that it has
+// answered. It stops at a renewal that turns out to be a write. It encodes each view's replies
+// before opening the next view, so that large replies do not accumulate.
+func (c *client) runReads() (answered int) {
 	g := &c.seg
 	if !c.beginReads() {
 		c.encode(0, len(g.steps))
-		return
+		return len(g.steps)
 	}
+
 	for g.cursor.to < len(g.steps) && c.replies.err == nil {
 		c.readNextChunk()
+		if g.cursor.to == g.cursor.from {
+			break
+		}
+		g.countSkipped()
 		c.encode(g.cursor.from, g.cursor.to)
 	}
+	return g.cursor.to
 }
 
 // beginReads waits until the segment's reads may run. If they may not, it sets their replies and
 // returns false.
 func (c *client) beginReads() bool {
 	g := &c.seg
-	if !c.state.awaitReadBarrier() {
+	if g.noMaster || !g.awaitReadable(g.steps) {
 		g.fail(0, len(g.steps), errNoMasterReply)
 		return false
 	}
@@ -485,6 +446,14 @@ func (c *client) beginReads() bool {
 	}
 	g.cursor.to = 0
 	return true
+}
+
+// awaitReadable waits until the local state is recent enough for the given steps, and reports
+// whether it succeeded.
+func (g *segment) awaitReadable(steps []step) bool {
+	own := cmp.Or(g.removal, g.ahead.removal)
+	g.srv.cfg.Removals.Await(g.state.lc.ctx, own, len(steps), func(i int) command.Request { return steps[i].request() })
+	return g.state.awaitReadBarrier()
 }
 
 // readNextChunk advances the cursor to the next steps that share a view, and executes them.

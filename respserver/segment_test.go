@@ -72,16 +72,36 @@ func TestLazyReadsShareView(t *testing.T) {
 	}
 }
 
-// A read with many arguments does not run inline, where it would block the state machine.
-func TestLongReadsDoNotRunInline(t *testing.T) {
+// Long reads between writes cost no extra entry. They do not run inline, where their work would be
+// unlimited, and those after the last write stay out of the log.
+func TestLongReadsShareEntryWithWrites(t *testing.T) {
 	t.Parallel()
-	r := start(t)
-	p := r.dial(t)
-	p.send("SET a 1", "MGET a"+strings.Repeat(" b", 100), "SET a 2")
-	p.wantAll("OK", "[1"+strings.Repeat(" null", 100)+"]", "OK")
-	if got := r.node.batchSizes(); !slices.Equal(got, []int{1, 1}) {
-		t.Errorf("got batch sizes %v", got)
+	w := startFullStack(t)
+	p := w.dial(t)
+	before := w.fsm.Stats()
+
+	p.send("SET a 1", "MGET a"+strings.Repeat(" b", 70), "HSET h f v", "HGETALL h", "HGETALL a",
+		"MULTI", "GET a", "EXEC", "HSET h f w", "HGETALL h", "GET a")
+	p.wantAll("OK", "[1"+strings.Repeat(" null", 70)+"]", ":1", "[f v]", "!"+string(resp.ErrWrongType),
+		"OK", "QUEUED", "[1]", ":0", "[f w]", "1")
+
+	after := w.fsm.Stats()
+	entries, logged, inline := after.Entries-before.Entries, after.Commands-before.Commands, after.Reads-before.Reads
+	if entries != 1 || logged != 7 || inline != 0 {
+		t.Errorf("got %d entries, %d logged commands and %d inline reads, want 1, 7 and 0", entries, logged, inline)
 	}
+}
+
+// A long read that exceeds a limit fails in the same way between writes as on its own.
+func TestLoggedReadFailsLikeAnyOther(t *testing.T) {
+	t.Parallel()
+	p := startFullStack(t).dial(t)
+	p.want("SADD s m", ":1")
+	const excessive = "SRANDMEMBER s -2000000000"
+	alone := p.do(excessive)
+
+	p.send("INCR n", excessive, "INCR n")
+	p.wantAll(":1", alone, ":2")
 }
 
 // Replies to random pipelines match those of a map-based model, regardless of how the commands are
@@ -190,7 +210,7 @@ func TestUnconfirmedReadsFail(t *testing.T) {
 
 func TestLocalReadsAreNotConfirmed(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *respserver.Config) { c.LocalReads = true })
+	r := start(t, func(c *respserver.Config) { c.ReadMode = "local" })
 	p := r.dial(t)
 	r.node.loseTerm(errNotMaster)
 	p.send("GET a", "WATCH a", "MULTI", "GET a", "EXEC")

@@ -246,7 +246,7 @@ func (s *Server) newClient(ctx context.Context, sock *clientconn.Socket, cluster
 	c.in.requests.Init(&s.limits.requests)
 	c.in.rd = resp.NewReader(&c.in, resp.Limits{})
 	c.seg = segment{srv: s, id: c.id, state: &c.state, track: &c.sess.track}
-	c.seg.cursor.view = c.seg.run
+	c.seg.cursor.view, c.in.interrupt = c.seg.run, sock.Interrupt
 	c.reset()
 	s.mu.Lock()
 	s.mu.clients[c.id] = c
@@ -341,6 +341,7 @@ func (s *Server) enforceTimeouts(c *client, tick int64, t *RuntimeConfig) {
 	if waited > clientconn.Ticks(s.cfg.CommandTimeout) && !s.cfg.Roles.Role().Alone {
 		s.cfg.Log.Warn("abandoning command: timed out waiting for the Raft log or the cluster", "client", c.id)
 		c.lc.cancel()
+		c.sock.Interrupt() // see readAhead
 	}
 	if c.lc.is(stateBlocked) && !c.lc.asleep.Load() && c.sock.HungUp() {
 		c.lc.unblock(wakeDisconnected)

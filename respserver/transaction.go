@@ -314,7 +314,7 @@ func exec(c *client, _ [][]byte) resp.Value {
 			return resp.Err(resp.ExecAborted(err))
 		}
 		s.kind = stepLog
-		if err := checkEntrySize(c, &s); err != nil {
+		if err := checkEntrySize(c, s.request()); err != nil {
 			return resp.Err(resp.ExecAborted(err))
 		}
 	case !reads:

@@ -29,12 +29,12 @@ func existenceSpecs() []*Spec {
 	const perKey = "O(N) in the number of keys"
 	return []*Spec{
 		{
-			Name: "del", Arity: -2, Keys: everyKey(KeyRM | KeyDelete), Since: "1.0.0", Tips: perShard("agg_sum"), Complexity: perKey,
+			Name: "del", Arity: -2, Flags: FlagRemoves, Keys: everyKey(KeyRM | KeyDelete), Since: "1.0.0", Tips: perShard("agg_sum"), Complexity: perKey,
 			Summary: "Deletes the specified keys.", Syntax: "key [key ...]",
 			Do: Writes(parseKeys, del),
 		},
 		{
-			Name: "unlink", Arity: -2, Flags: FlagFast, Keys: everyKey(KeyRM | KeyDelete), Since: "4.0.0",
+			Name: "unlink", Arity: -2, Flags: FlagFast | FlagRemoves, Keys: everyKey(KeyRM | KeyDelete), Since: "4.0.0",
 			Tips: perShard("agg_sum"), Complexity: perKey,
 			Summary: "Deletes the specified keys. Equivalent to DEL.", Syntax: "key [key ...]",
 			Do: Writes(parseKeys, del),

@@ -12,12 +12,12 @@ func moveSpecs() []*Spec {
 	from := KeyRW | KeyAccess | KeyDelete
 	return []*Spec{
 		{
-			Name: "rename", Arity: 3, Keys: twoKeys(from, KeyOW|KeyUpdate), Since: "1.0.0", Complexity: "O(1)",
+			Name: "rename", Arity: 3, Flags: FlagRemoves, Keys: twoKeys(from, KeyOW|KeyUpdate), Since: "1.0.0", Complexity: "O(1)",
 			Summary: "Renames a key, preserving its TTL and replacing any existing destination.", Syntax: "key newkey",
 			Do: Writes(parseRename, rename),
 		},
 		{
-			Name: "renamenx", Arity: 3, Flags: FlagFast, Keys: twoKeys(from, KeyOW|KeyInsert), Since: "1.0.0", Complexity: "O(1)",
+			Name: "renamenx", Arity: 3, Flags: FlagFast | FlagRemoves, Keys: twoKeys(from, KeyOW|KeyInsert), Since: "1.0.0", Complexity: "O(1)",
 			Summary: "Renames a key, preserving its TTL, unless the destination exists.", Syntax: "key newkey",
 			Do: Writes(parseRename, renameNX),
 		},
@@ -35,7 +35,7 @@ func moveSpecs() []*Spec {
 			},
 		},
 		{
-			Name: "move", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "1.0.0", Complexity: "O(1)",
+			Name: "move", Arity: 3, Flags: FlagFast | FlagRemoves, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "1.0.0", Complexity: "O(1)",
 			Summary: "Moves a key to another database unless it already exists there.", Syntax: "key db",
 			Do:           Writes(parseMove, move),
 			ClusterCheck: func([][]byte) error { return resp.ErrClusterMove },

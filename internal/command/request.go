@@ -93,9 +93,21 @@ type Batch struct {
 	// Caching is set if the client caches keys, and so must not receive the reply to a forwarded
 	// write before this node can send the invalidations.
 	Caching bool
+	// OnDone, if not nil, is called just before Done fires, on any goroutine. It must not block.
+	OnDone func()
+	// Backlog describes what the client has sent behind the batch.
+	Backlog Backlog
 
 	left atomic.Int32
 	done chan struct{}
+}
+
+// Backlog helps the Proposer predict a connection's next writes. It affects only how requests are
+// grouped into entries. The submitter may update it while the batch is in flight.
+type Backlog struct {
+	Shared   atomic.Bool  // the client sends commands without waiting for earlier replies
+	Commands atomic.Int32 // number of waiting writes, and of reads ahead of the first one
+	HasWrite atomic.Bool  // one of them is a write, so another batch will follow at once
 }
 
 // NewBatch returns an empty batch.
@@ -104,7 +116,7 @@ func NewBatch() *Batch { return &Batch{done: make(chan struct{}, 1)} }
 // Reset empties the batch for reuse. The batch must not be in flight.
 func (b *Batch) Reset() {
 	clear(b.Requests)
-	b.Requests = b.Requests[:0]
+	b.Requests, b.Backlog = b.Requests[:0], Backlog{}
 }
 
 // ChangesShared reports whether any request changes replicated state other than keys, such as
@@ -121,9 +133,14 @@ func (b *Batch) Start() { b.left.Store(int32(len(b.Requests))) }
 // called concurrently for different requests. The last call fires Done.
 func (b *Batch) Complete(i int, o Outcome, reply resp.Value) {
 	b.Requests[i].Reply, b.Requests[i].Outcome = reply, o
-	if b.left.Add(-1) == 0 {
-		b.done <- struct{}{}
+	if b.left.Add(-1) != 0 {
+		return
 	}
+
+	if b.OnDone != nil {
+		b.OnDone()
+	}
+	b.done <- struct{}{}
 }
 
 // Done returns a channel that receives one value when all requests have completed.

@@ -65,6 +65,7 @@ const (
 	// not show this flag.
 	FlagImplicitKeys
 	FlagFlushes // deletes all keys of a database; COMMAND does not show this flag
+	FlagRemoves // deletes or renames its keys; COMMAND does not show this flag
 )
 
 // KeyFlags describes how a command accesses a key. The flags are named as in Redis.

@@ -117,7 +117,7 @@ func getRange(r *store.Reader, e *store.Entry, op rangeOp) resp.Value {
 func getExSpecs() []*Spec {
 	return []*Spec{
 		{
-			Name: "getdel", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "6.2.0", Complexity: "O(1)",
+			Name: "getdel", Arity: 2, Flags: FlagFast | FlagRemoves, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "6.2.0", Complexity: "O(1)",
 			Summary: "Deletes a key and returns the string that it held.", Syntax: "key",
 			Do: writesKey(store.TypeString, parseKey, getDel),
 		},

@@ -16,14 +16,14 @@ func compareSpecs() []*Spec {
 	const perByte = "O(N) in the length of the string"
 	return []*Spec{
 		{
-			Name: "delex", Arity: -2, Flags: FlagFast, Since: "8.4.0", Newer: true, Complexity: perByte,
+			Name: "delex", Arity: -2, Flags: FlagFast | FlagRemoves, Since: "8.4.0", Newer: true, Complexity: perByte,
 			Keys:    []Keys{{Flags: KeyRW | KeyDelete | KeyVariableFlags, First: 1, Step: 1, Vary: delExKeyFlags}},
 			Summary: "Deletes a key. The deletion can be made conditional on the key's string value or digest.",
 			Syntax:  "key [" + comparisonSyntax + "]",
 			Do:      Writes(parseDelEx, deleteIf(resp.ErrConditionType)),
 		},
 		{
-			Name: "delifeq", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRM | KeyDelete), Since: "9.0.0", Newer: true, Complexity: perByte,
+			Name: "delifeq", Arity: 3, Flags: FlagFast | FlagRemoves, Keys: oneKey(KeyRM | KeyDelete), Since: "9.0.0", Newer: true, Complexity: perByte,
 			Summary: "Deletes a key if it holds the given string. This is Valkey's form of DELEX with IFEQ.", Syntax: "key value",
 			Do: Writes(parseDelIfEq, deleteIf(resp.ErrWrongType)),
 		},

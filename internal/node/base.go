@@ -54,6 +54,7 @@ type base struct {
 	outbox   *mesh.Outbox        // retains messages for other shards
 	tracked  *tracking.Table     // keys tracked for client-side caching
 	waits    *blocking.Waiters   // blocked clients
+	removals *blocking.Removals  // keys whose deletion is waiting for the log
 	upstream *psyncserver.Server // serves PSYNC to Redis replicas and standbys
 
 	tickDue  chan struct{} // wakes the proposer to check for expired keys
@@ -101,7 +102,8 @@ func newBase(cfg *Config, later *Node) (*base, error) {
 		state: state, table: table, advertiser: advertiser, members: members, roles: roles,
 		requests: requests, memory: memory, latency: latency.NewEvents(func() int64 { return clk.WallMilli() / 1000 }),
 		channels: channels, messages: messages, outbox: mesh.NewOutbox(state), tracked: tracking.New(tracking.Limits{}),
-		waits: blocking.New(blocking.Config{Process: later.processID, End: later.endWait, Timeouts: &requests.Timeouts}),
+		removals: blocking.NewRemovals(),
+		waits:    blocking.New(blocking.Config{Process: later.processID, End: later.endWait, Timeouts: &requests.Timeouts}),
 		upstream: psyncserver.New(psyncserver.Config{
 			Store: state, Log: log, Version: command.RedisVersion,
 			Limit: func() config.OutputLimit { return settings.Config().ClientOutputBufferLimit.Replica },

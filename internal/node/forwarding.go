@@ -24,7 +24,7 @@ func masterWait(electionTimeout time.Duration) time.Duration {
 // the server for commands that other nodes forward to this one.
 func (r *replica) openRelay(later *Node) (*forward.Relay, error) {
 	executor := forward.NewExecutor(forward.ExecutorConfig{
-		FSM: r.fsm, Proposer: r.proposer, Timeouts: &r.requests.Timeouts, Log: r.log,
+		FSM: r.fsm, Proposer: r.proposer, Removals: r.removals, Timeouts: &r.requests.Timeouts, Log: r.log,
 		Confirm: r.raft.Confirm, Role: r.roles.Role, ServingTerm: r.roles.ServingTerm,
 		NoMemory: r.memory.Refusal, Denied: later.deniedInScript,
 		Paused: func(writes bool) bool { return later.data.Paused(writes) },

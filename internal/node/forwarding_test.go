@@ -17,7 +17,8 @@ func TestForwardedWritesAreRejectedIndividually(t *testing.T) {
 	c.MustDo(t, "SET", "old", "v")
 	n := m.node
 	f := forward.NewExecutor(forward.ExecutorConfig{
-		FSM: n.fsm, Proposer: n.proposer, Log: n.log, Role: n.roles.Role,
+		Removals: n.removals,
+		FSM:      n.fsm, Proposer: n.proposer, Log: n.log, Role: n.roles.Role,
 		NoMemory: func() error { return resp.ErrOOM }, Paused: n.data.Paused,
 	})
 	call := func(cmd ...string) command.Call {

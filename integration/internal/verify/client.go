@@ -104,6 +104,30 @@ func (c *Client) Do(args ...string) Result { return c.Pipeline(args)[0] }
 // Pipeline sends commands in a single write and returns one result for each. After an error reply
 // or a failure, the client disconnects, so state such as WATCH is lost.
 func (c *Client) Pipeline(commands ...[]string) []Result {
+	return c.exchange((*testkit.Client).Pipeline, commands)
+}
+
+// Overlap is like Pipeline, but pauses between the commands, so that they arrive while earlier ones
+// wait for the log, as on a shared connection.
+func (c *Client) Overlap(commands ...[]string) []Result { return c.exchange(c.sendApart, commands) }
+
+func (c *Client) sendApart(conn *testkit.Client, commands ...[]string) (replies []testkit.Reply, err error) {
+	for _, args := range commands {
+		_ = conn.Send(args...) // if this fails, so does Read
+		time.Sleep(time.Duration(c.env.IntN(1000)) * time.Microsecond)
+	}
+
+	for range commands {
+		reply, err := conn.Read()
+		if err != nil {
+			return replies, err
+		}
+		replies = append(replies, reply)
+	}
+	return replies, nil
+}
+
+func (c *Client) exchange(send func(*testkit.Client, ...[]string) ([]testkit.Reply, error), commands [][]string) []Result {
 	results := make([]Result, len(commands))
 	var replies []testkit.Reply
 	var err error
@@ -114,7 +138,7 @@ func (c *Client) Pipeline(commands ...[]string) []Result {
 	start, id := clock.Mono(), ConnID{c.name, c.closed}
 	if err == nil {
 		unanswered = testkit.Unknown
-		replies, err = c.conn.Pipeline(commands...)
+		replies, err = send(c.conn, commands...)
 	}
 	for i := range results {
 		r := &results[i]

@@ -91,7 +91,12 @@ func (w *registerWorkload) pipeline(c *Client, r *keyRound[registerOp], n int, m
 		}
 		commands[i] = w.command(r, templates[c.env.IntN(len(templates))])
 	}
-	for i, result := range c.Pipeline(commands...) {
+
+	send := c.Pipeline
+	if n > 1 && c.env.IntN(2) == 0 {
+		send = c.Overlap
+	}
+	for i, result := range send(commands...) {
 		ops[i].args, ops[i].Result = commands[i], result
 	}
 	return ops

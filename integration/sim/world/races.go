@@ -17,6 +17,7 @@ import (
 var races = []*fault{
 	{name: "master paused until deposed", inject: repeated(deposeMaster)},
 	{name: "master replaced with a blocked client", inject: repeated(strandBlockedClient)},
+	{name: "master deposed with a backlog", inject: repeated(deposeWithBacklog)},
 }
 
 // repeated makes several attempts, because the scheduler decides each race at random.
@@ -123,6 +124,46 @@ func strandBlockedClient(f *injection, m *server) {
 			f.Violation("P1", fmt.Sprintf("%s popped an element of %s for a client that blocked before its election", s.ID, key))
 		}
 		f.Count("check: push to a new master")
+	}
+}
+
+// deposeWithBacklog replaces the master while a connection has one write in the master's log only,
+// and more behind it. Whatever becomes of the first, no later one may execute without it (P5).
+func deposeWithBacklog(f *injection, m *server) {
+	const writes = 3
+	conn, err := f.target.DialMaster(m.Data)
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+
+	f.begin("%s", m.ID)
+	key := fmt.Sprint("backlog:", f.rand.Uint64())
+	heal := cut(f.linksBetween(hostsOf(m), hostsOf(f.except(m)...)))
+	for range writes {
+		_ = conn.Send("INCR", key) // if this fails, so does Read
+		time.Sleep(2 * f.plan.network)
+	}
+	m.pause()
+	f.nextMaster()
+	heal()
+	m.resume()
+
+	for i := int64(1); i <= writes; i++ {
+		reply, err := conn.Read()
+		if err != nil {
+			return
+		}
+
+		// As in Redis, a pipeline continues after an error such as OOM.
+		text := string(reply.Text)
+		if reply.Type == '-' && !strings.HasPrefix(text, "READONLY") && !strings.HasPrefix(text, "LOADING") {
+			return
+		}
+		if reply.Type == ':' && reply.Int() != i {
+			f.Violation("P5", fmt.Sprintf("increment %d of %s on one connection returned %d", i, key, reply.Int()))
+		}
+		f.Count("check: backlog on a deposed master")
 	}
 }
 

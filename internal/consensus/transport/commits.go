@@ -26,7 +26,7 @@ type commitNotifier struct {
 	signal   wake.Signal // broadcast when the commit index must be sent
 	timer    *time.Timer
 	last     atomic.Int64 // time of the last commit (clock.Mono)
-	isolated atomic.Bool  // the last commit came more than entryWait after the previous one
+	isolated atomic.Bool  // the log had been idle for entryWait before the last entry
 }
 
 func newCommitNotifier() *commitNotifier {
@@ -36,9 +36,11 @@ func newCommitNotifier() *commitNotifier {
 	return c
 }
 
-func (c *commitNotifier) advanced() {
+// advanced records a commit, given how long ago the entry was appended.
+func (c *commitNotifier) advanced(took time.Duration) {
 	now := clock.Mono()
-	c.isolated.Store(now-time.Duration(c.last.Swap(int64(now))) > entryWait)
+	previous := time.Duration(c.last.Swap(int64(now)))
+	c.isolated.Store(now-took-previous > entryWait)
 	c.notify()
 }
 
@@ -65,7 +67,7 @@ func (t *Transport) WatchCommits(fsm raft.FSM) raft.FSM { return committedFSM{fs
 // Apply notifies the followers first, so that they apply the entry in parallel with the leader.
 func (f committedFSM) Apply(l *raft.Log) any {
 	if f.host.IsRaftLeader() {
-		f.commits.advanced()
+		f.commits.advanced(clock.Since(l.AppendedAt))
 	}
 	return f.FSM.Apply(l)
 }
@@ -84,7 +86,12 @@ func (t *Transport) SendCommits(ctx context.Context, p *roster.Peer) {
 // sendCommit sends the commit index to p if p has entries that it does not yet know are committed.
 // If sending fails, Raft's next append carries the index.
 func (t *Transport) sendCommit(p *roster.Peer) {
-	args, needed := followerOf(p).commitUpdate(t.Host.Raft().CommitIndex())
+	commit := t.Host.Raft().CommitIndex()
+	if commit < t.Host.Raft().LastIndex() {
+		return // a later entry carries the index, or triggers another notification when it commits
+	}
+
+	args, needed := followerOf(p).commitUpdate(commit)
 	// Read the term only after reading the commit index. If this node is still the leader in the
 	// append's term, the index refers to this node's log and not to another leader's.
 	term, leads := t.Host.ElectedTerm()

@@ -1,5 +1,5 @@
-// Package blocking wakes the blocked commands of a node's clients. It knows nothing about
-// connections.
+// Package blocking wakes the blocked commands of a node's clients, and makes reads wait for pending
+// deletions. It knows nothing about connections.
 package blocking
 
 import (

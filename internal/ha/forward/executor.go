@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/blocking"
 	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/redis/acl"
@@ -21,6 +22,7 @@ import (
 type ExecutorConfig struct {
 	FSM      *raftfsm.FSM
 	Proposer *raftfsm.Proposer
+	Removals *blocking.Removals // shared with this node's own clients
 	Timeouts *clock.Pausable
 	Log      *slog.Logger
 
@@ -77,13 +79,56 @@ func isLogged(r command.Request) bool {
 	return r.Any(func(c *command.Call) bool { return c.Spec.Do.Route != command.RouteRead })
 }
 
+// execute starts b. The confirmation and proposal timeouts bound its goroutines.
 func (e *Executor) execute(b *command.Batch) {
-	if slices.ContainsFunc(b.Requests, isLogged) {
-		e.cfg.Proposer.Submit(b)
+	notRenewal := func(r command.Request) bool { return !r.MayRenew() }
+	switch {
+	case !slices.ContainsFunc(b.Requests, isLogged):
+		b.Start()
+		go e.read(b)
+	case e.cfg.FSM.SkipsRenewals() && !slices.ContainsFunc(b.Requests, notRenewal):
+		go e.renew(b)
+	default:
+		e.propose(b)
+	}
+}
+
+func (e *Executor) propose(b *command.Batch) {
+	var removal *blocking.Removal
+	for i := range b.Requests {
+		removal = e.cfg.Removals.Add(removal, &b.Requests[i])
+	}
+	if removal != nil {
+		b.OnDone = func() { e.cfg.Removals.Release(removal) }
+	}
+	e.cfg.Proposer.Submit(b)
+}
+
+// renew answers a batch of renewals like reads if their policies skip them all, and otherwise
+// proposes it.
+func (e *Executor) renew(b *command.Batch) {
+	replies := make([]resp.Value, len(b.Requests))
+	skipAll := func() (skipped bool) {
+		e.cfg.FSM.View(0, func(r *store.Reader) {
+			skipped = true
+			for i := 0; skipped && i < len(replies); i++ {
+				replies[i], skipped = b.Requests[i].SkipRenewal(r)
+			}
+		})
+		return skipped
+	}
+
+	// The first attempt only keeps a real write from waiting for a confirmation.
+	if !skipAll() || !e.awaitReadable(b) || !skipAll() {
+		e.propose(b)
 		return
 	}
+
+	e.cfg.FSM.CountSkippedRenewals(len(replies))
 	b.Start()
-	go e.read(b) // bounded by the confirmation and proposal timeouts
+	for i, reply := range replies {
+		b.Complete(i, command.Replied, reply)
+	}
 }
 
 // executeAccepted completes a started batch, executing only the requests that were not rejected.
@@ -110,14 +155,23 @@ func (e *Executor) executeAccepted(b *command.Batch, rejected []error) {
 	}
 }
 
-// read serves a read-only batch after confirming leadership.
-func (e *Executor) read(b *command.Batch) {
+// awaitReadable waits for earlier removals of the keys in b, and then reports whether this node is
+// still the master.
+func (e *Executor) awaitReadable(b *command.Batch) bool {
 	ctx, cancel := e.cfg.Timeouts.WithTimeout(context.Background(), confirmTimeout)
 	defer cancel()
 
+	if b.Origin == 0 { // a local client could be waiting for a removal in its own backlog
+		e.cfg.Removals.Await(ctx, nil, len(b.Requests), func(i int) command.Request { return b.Requests[i] })
+	}
+	return e.cfg.Confirm(ctx) == nil
+}
+
+// read serves a read-only batch after confirming leadership.
+func (e *Executor) read(b *command.Batch) {
 	// Once a read is rejected, so are the rest, because they must not overtake it.
 	var rejection error
-	if e.cfg.Confirm(ctx) != nil {
+	if !e.awaitReadable(b) {
 		rejection = resp.ErrReadOnly
 	}
 

@@ -342,7 +342,7 @@ func (e *results) write(w *bufio.Writer) error {
 
 // oversized returns the result for a request whose reply is too large.
 func oversized(r *command.Request) Result {
-	if r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
+	if !isLogged(*r) {
 		return Result{command.Rejected, resp.Err(resp.ErrReplyTooBig)}
 	}
 	return Result{command.InDoubt, resp.Err(resp.ErrInDoubt)}

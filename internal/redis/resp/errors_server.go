@@ -79,7 +79,18 @@ func UnknownReplconf(option []byte) Error {
 
 // ExecAborted returns the error for an EXEC that was rejected for the given reason.
 func ExecAborted(reason error) Error {
-	return Error("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(reason.Error(), "ERR "))
+	return Error(execAbortPrefix + strings.TrimPrefix(reason.Error(), "ERR "))
+}
+
+const execAbortPrefix = "EXECABORT Transaction discarded because of: "
+
+// ExecAbortCause is the inverse of ExecAborted. It returns other errors unchanged.
+func ExecAbortCause(e Error) Error {
+	cause, aborted := strings.CutPrefix(string(e), execAbortPrefix)
+	if code, _, _ := strings.Cut(cause, " "); aborted && code != strings.ToUpper(code) {
+		cause = "ERR " + cause
+	}
+	return Error(cause)
 }
 
 // Subscribed returns the error for a command that is not allowed on a RESP2 connection with

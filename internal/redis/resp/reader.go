@@ -63,10 +63,11 @@ const (
 	redisArgs = math.MaxInt32 // Redis's default limits for authenticated clients
 	redisBulk = 512 << 20
 
-	minBuffer        = 1 << 10  // buffer size of a low-traffic connection
-	maxReusedBuffer  = 64 << 10 // larger buffers are released after one command
-	shrinkAfterReads = 128      // the buffer is halved after this many consecutive small reads
-	maxEmptyReads    = 100      // maximum consecutive reads that return no data and no error
+	minBuffer        = 1 << 10   // buffer size of a low-traffic connection
+	maxReusedBuffer  = 64 << 10  // larger buffers are released after one command
+	shrinkAfterReads = 128       // the buffer is halved after this many consecutive small reads
+	maxLookahead     = 512 << 10 // memory at which Peek stops reading; about one log entry
+	maxEmptyReads    = 100       // maximum consecutive reads that return no data and no error
 )
 
 // span locates an argument of the current command. The offset is relative to the start of the
@@ -92,9 +93,17 @@ type Reader struct {
 	args [][]byte  // backing array for the arguments of cmds
 	cmds []Command // result of the last ReadPipeline
 
+	ahead   lookahead
 	sizing  sizing
 	failed  error // protocol error that ended the stream
 	pending error // error that src returned along with data
+}
+
+// lookahead is the state of Reader.Peek.
+type lookahead struct {
+	active bool // Reader.cmds holds commands that have not been consumed yet
+	// The memory of buffers that Peek has replaced, but that commands still refer to, in bytes.
+	current, previous int // since the last ReadPipeline, and before it
 }
 
 // sizing adapts a Reader's buffer size to recent traffic.
@@ -121,11 +130,21 @@ func (r *Reader) SetLimits(limits Limits) {
 	r.limits = limits
 }
 
-// Buffered returns the number of bytes read but not yet returned.
-func (r *Reader) Buffered() int { return r.end - r.start }
+// Buffered returns the number of bytes read but not yet consumed.
+func (r *Reader) Buffered() int {
+	n := r.end - r.start
+	if r.ahead.active {
+		for i := range r.cmds {
+			n += r.cmds[i].Size
+		}
+	}
+	return n
+}
 
 // Memory returns the size of the reader's buffers, in bytes.
-func (r *Reader) Memory() int {
+func (r *Reader) Memory() int { return r.bufferMemory() + r.ahead.current + r.ahead.previous }
+
+func (r *Reader) bufferMemory() int {
 	const spanSize, argSize = 8, 24
 	return len(r.buf) + spanSize*cap(r.spans) + argSize*cap(r.args)
 }
@@ -161,7 +180,15 @@ func (r *Reader) Usage() Usage {
 // ErrQueryLimit are permanent, and later calls return them again. Any other error comes from the
 // source, and the next call retries the read.
 func (r *Reader) ReadPipeline() ([]Command, error) {
-	r.cmds, r.args = r.cmds[:0], r.args[:0]
+	if peeked := r.Consume(); len(peeked) > 0 {
+		r.ahead = lookahead{previous: r.ahead.current}
+		return peeked, nil
+	}
+
+	if r.ahead.current+r.ahead.previous > 0 {
+		clear(r.cmds[:cap(r.cmds)]) // they refer to replaced buffers
+	}
+	r.cmds, r.args, r.ahead = r.cmds[:0], r.args[:0], lookahead{}
 	for {
 		r.parse()
 		if len(r.cmds) > 0 {
@@ -170,19 +197,73 @@ func (r *Reader) ReadPipeline() ([]Command, error) {
 		if r.failed != nil {
 			return nil, r.failed
 		}
+		r.compact()
 		if err := r.fill(); err != nil {
 			return nil, err
 		}
 	}
 }
 
+// Peek blocks until more commands have arrived, and returns them without consuming them: the next
+// ReadPipeline or Consume returns all peeked commands again. The arguments of earlier commands stay
+// valid, but the slice that ReadPipeline or Consume returned does not.
+//
+// Peek returns nil if it has reached its limit of 1024 commands or about 512 KiB, or after an
+// error. ReadPipeline reports the error if it persists.
+func (r *Reader) Peek() []Command {
+	if !r.ahead.active {
+		r.cmds, r.ahead.active = r.cmds[:0], true
+	}
+
+	for seen := len(r.cmds); ; {
+		r.parse()
+		if len(r.cmds) > seen {
+			return r.cmds[seen:]
+		}
+		if r.failed != nil || seen >= r.pipelineLimit() || !r.makeRoomAhead() || r.fill() != nil {
+			return nil
+		}
+	}
+}
+
+// Consume returns the peeked commands, if any. Unlike ReadPipeline, it leaves the arguments of
+// earlier commands valid.
+func (r *Reader) Consume() []Command {
+	if !r.ahead.active {
+		return nil
+	}
+	r.ahead.active = false
+	return r.cmds
+}
+
+// makeRoomAhead makes sure that the buffer has free space, without overwriting any command. It
+// returns false if that would exceed maxLookahead.
+func (r *Reader) makeRoomAhead() bool {
+	if r.end < len(r.buf) {
+		return true
+	}
+
+	size := max(r.sizing.target, 2*(r.end-r.start))
+	replaced := r.ahead.current + r.bufferMemory()
+	if replaced+size > maxLookahead {
+		return false
+	}
+
+	r.ahead.current, r.args = replaced, nil
+	r.moveTo(make([]byte, size))
+	return true
+}
+
+func (r *Reader) pipelineLimit() int {
+	if r.limits.Unauthenticated {
+		return 1
+	}
+	return maxPipeline
+}
+
 // parse parses buffered commands until the pipeline is full or no complete command remains.
 func (r *Reader) parse() {
-	limit := maxPipeline
-	if r.limits.Unauthenticated {
-		limit = 1
-	}
-	whole := true
+	limit, whole := r.pipelineLimit(), true
 	for whole && len(r.cmds) < limit && r.next < r.end && r.failed == nil {
 		switch {
 		case r.left > 0:
@@ -337,13 +418,12 @@ func (r *Reader) complete() {
 	r.start = r.next
 }
 
-// fill reads once from the source. It invalidates previously returned commands.
+// fill reads once from the source into the free space of the buffer.
 func (r *Reader) fill() error {
 	if err := r.pending; err != nil {
 		r.pending = nil
 		return err
 	}
-	r.compact()
 	free := r.buf[r.end:]
 	for range maxEmptyReads {
 		n, err := r.src.Read(free)
@@ -366,7 +446,7 @@ func (r *Reader) fill() error {
 func (r *Reader) adapt(n, free int) {
 	s := &r.sizing
 	switch {
-	case n == free && len(r.buf) <= maxReusedBuffer && r.bulk < maxReusedBuffer/2:
+	case n == free && (!r.ahead.active || 2*n >= len(r.buf)) && len(r.buf) <= maxReusedBuffer && r.bulk < maxReusedBuffer/2:
 		s.target, s.smallReads = max(s.target, min(4*len(r.buf), maxReusedBuffer)), 0
 	case n >= s.target/4 || s.target == minBuffer:
 		s.smallReads = 0
@@ -391,12 +471,18 @@ func (r *Reader) compact() {
 	if r.start == 0 && size == len(r.buf) {
 		return
 	}
-	old := r.buf[r.start:r.end]
-	if size != len(r.buf) {
-		r.release()
-		r.buf = make([]byte, size)
+	if size == len(r.buf) {
+		r.moveTo(r.buf)
+		return
 	}
-	copy(r.buf, old)
+	r.release()
+	r.moveTo(make([]byte, size))
+}
+
+// moveTo makes buf the buffer, with the unconsumed input at its front.
+func (r *Reader) moveTo(buf []byte) {
+	used := copy(buf, r.buf[r.start:r.end])
+	r.buf = buf
 	r.next -= r.start
 	r.scanned -= r.start
 	r.start, r.end = 0, used
@@ -419,10 +505,9 @@ func (r *Reader) nextSize() int {
 	return size
 }
 
-// release drops the buffer and all references into it. It also drops any bookkeeping slices that
+// release drops all references into the buffer. It also drops any bookkeeping slices that
 // are larger than the next buffer needs.
 func (r *Reader) release() {
-	r.buf = nil
 	clear(r.args[:cap(r.args)])
 	clear(r.cmds[:cap(r.cmds)])
 	maxCap := max(r.sizing.target/16, 64) // enough entries for a buffer full of typical commands

@@ -12,6 +12,7 @@ import (
 	"testing/iotest"
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
 )
 
 // chunks is a reader that returns its data in chunks, cycling through the given chunk sizes. A size
@@ -396,6 +397,43 @@ func FuzzReaderIgnoresChunking(f *testing.F) {
 			t.Errorf("%q in chunks of %v: %q, %v, want %q, %v", stream, sizes, got, gotErr, want, wantErr)
 		}
 	})
+}
+
+// Peeking loses and repeats no command, overwrites no argument that is still in use, and takes
+// bounded memory, however the stream is fragmented.
+func TestPeekPreservesEarlierCommands(t *testing.T) {
+	rnd := testkit.Rand(t)
+	var stream []byte
+	var want []string
+	for i := range 20_000 {
+		value := fmt.Sprint(i, strings.Repeat("v", rnd.IntN(1<<rnd.IntN(14))))
+		stream, want = append(stream, wire("ECHO", value)...), append(want, value)
+	}
+	r := resp.NewReader(&chunks{data: stream, sizes: []int{1, 70_000, 13, 900, 5000}}, resp.DefaultLimits())
+
+	for len(want) > 0 {
+		cmds, err := r.ReadPipeline()
+		if err != nil {
+			t.Fatalf("%d commands before the end: %v", len(want), err)
+		}
+		inUse := slices.Clone(cmds)
+		for range rnd.IntN(1 << rnd.IntN(9)) {
+			r.Peek()
+			if rnd.IntN(8) == 0 {
+				inUse = append(inUse, r.Consume()...)
+			}
+		}
+
+		if r.Memory() > 1200<<10 {
+			t.Fatalf("the reader holds %d bytes", r.Memory())
+		}
+		for i, c := range inUse {
+			if string(c.Args[1]) != want[i] {
+				t.Fatalf("got %.20q, want %.20q", c.Args[1], want[i])
+			}
+		}
+		want = want[len(inUse):]
+	}
 }
 
 func BenchmarkReader(b *testing.B) {
