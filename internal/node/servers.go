@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/compaction"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
 	"github.com/holdfast/holdfast/internal/frontend/infoapi"
@@ -143,7 +144,7 @@ func (s *services) dataPortConfig(self infoapi.Identity, tuning respserver.Runti
 		Replication: s.replication,
 		Shard:       &later.cluster,
 		Mesh:        s.mesh,
-		Persist:     nodeapi.Persistence{Snapshotter: s.raft.Compactor(), Status: s.snapshots.Status},
+		Persist:     nodeapi.Persistence{Snapshotter: foregroundSaver{s.raft.Compactor()}, Status: s.snapshots.Status},
 		Settings:    configCommand{s.settings, later},
 		Users:       s.users,
 		UserFile:    s.users.File(),
@@ -178,6 +179,15 @@ func (s *services) dataPortConfig(self infoapi.Identity, tuning respserver.Runti
 // subscriptions and tracking each get the full budget; unread replies get a quarter of it. The
 // limit is low because the port is often unauthenticated.
 const sentinelBudget = 32 << 20
+
+// foregroundSaver runs SAVE at full speed, because its client is waiting. BGSAVE yields to the log.
+type foregroundSaver struct{ *compaction.Compactor }
+
+func (s foregroundSaver) Snapshot(ctx context.Context) error {
+	endHurry := s.Hurry()
+	defer endHurry()
+	return s.Compactor.Snapshot(ctx)
+}
 
 type nodeInfo struct{ n *Node }
 

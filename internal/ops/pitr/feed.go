@@ -17,8 +17,11 @@ import (
 type Feed struct {
 	raft *raftnode.Node
 
-	mu       sync.Mutex // held while a chunk is read
-	from     *logSource
+	from *logSource
+
+	// Opening a snapshot can take minutes, which must not hold up a restore that follows the log.
+	logMu    sync.Mutex       // held while entries are read
+	mu       sync.Mutex       // held while the snapshot is opened or read
 	snapshot *backup.Snapshot // snapshot being read, or nil
 	offset   int64            // number of snapshot bytes read so far
 	idle     *time.Timer      // closes an abandoned snapshot
@@ -41,8 +44,8 @@ func NewFeed(l *Log) *Feed { return &Feed{raft: l.Raft, from: l.source()} }
 // ReadLog returns committed entries starting at the given index. The chunk is empty if the
 // requested entries have been compacted or are not committed yet.
 func (p *Feed) ReadLog(from uint64) (adminapi.LogChunk, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	p.logMu.Lock()
+	defer p.logMu.Unlock()
 	chunk := adminapi.LogChunk{Cluster: p.raft.View().Cluster, Last: p.from.Last()}
 	for size := 0; from <= chunk.Last && size < chunkBytes; from++ {
 		e, err := p.from.Entry(from)
