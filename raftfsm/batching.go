@@ -25,6 +25,8 @@ const (
 	maxLinger = 2 * time.Millisecond
 	// maxSkips caps the number of entries that are sent without lingering after a linger times out.
 	maxSkips = 256
+	// manySenders is more than are likely to arrive during a linger by chance.
+	manySenders = 16
 )
 
 // batching decides when queued requests become an entry. It is guarded by the Proposer's lock.
@@ -52,8 +54,12 @@ func (c *batching) ready(q *partQueue, inFlight int) bool {
 	case c.expected == 0:
 		return true
 	case q.senders >= c.expected:
-		// Unrelated requests often end the wait by chance, so one success proves little.
-		c.expected, c.backoff = 0, c.backoff*7/8
+		// A few unrelated requests often end the wait by chance, so a small success proves little.
+		c.backoff = c.backoff * 7 / 8
+		if c.expected >= manySenders {
+			c.backoff = 0
+		}
+		c.expected = 0
 		return true
 	case clock.Mono() < c.until:
 		return false
