@@ -37,7 +37,7 @@ type Config struct {
 	Identity infoapi.Identity
 	// Sentinel is true for the Sentinel port.
 	Sentinel bool
-	// ReadMode is the value of read-mode. The default is config.ReadQuorum.
+	// ReadMode is the value of read-mode. If it is empty, config.ReadQuorum is used.
 	ReadMode string
 	// Runtime holds the initial runtime parameters; see Server.Reconfigure.
 	Runtime RuntimeConfig

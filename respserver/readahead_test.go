@@ -2,6 +2,7 @@ package respserver_test
 
 import (
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -147,6 +148,7 @@ func TestReadWaitsForPendingRemovalOfItsKey(t *testing.T) {
 		withSlowLog(t, func(t *testing.T, w *fullStack) {
 			remover, reader := w.dial(t), w.dial(t)
 			reader.want("MSET session 1 other 1", "OK")
+			go io.Copy(io.Discard, remover.conn) //nolint:errcheck // ends when the test closes it
 			remover.sendEach(c.removal...)
 
 			reader.send("GET other")
