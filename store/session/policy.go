@@ -93,7 +93,7 @@ func (p *Policy) Cap(since, expireTime int64) int64 {
 	return expireTime
 }
 
-// toleranceShare is the inverse of the share of its TTL by which a key may expire early.
+// toleranceShare limits early expiration to 1/toleranceShare of the requested TTL.
 const toleranceShare = 10
 
 // Tolerance returns the smallest extension that is not skipped if a renewal requests the given TTL.

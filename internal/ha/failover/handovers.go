@@ -79,7 +79,7 @@ type Handovers struct {
 	// nextYield is the earliest clock.Boot time at which yield may start another handover. It is
 	// owned by the MemberSync goroutine.
 	nextYield time.Duration
-	// slowDiskBackoff keeps the role from circling if the disk of whichever node is master becomes
+	// slowDiskBackoff prevents repeated handovers if the disk of whichever node is master becomes
 	// slow. It is owned by the same goroutine.
 	slowDiskBackoff transport.StepDownBackoff
 }

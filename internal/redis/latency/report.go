@@ -36,7 +36,7 @@ var eventAdvice = []advice{
 	},
 	{
 		EventConfirmation, "reads were delayed while the master confirmed its leadership with the other nodes",
-		`A peer or the network between the nodes is slow. Set read-mode to "lease" so that most reads avoid the round trip to other nodes.`,
+		`A peer or the network between the nodes is slow. Reads avoid this round trip while the master holds a lease, so check the lease field of RAFT STATUS.`,
 	},
 	{
 		EventNoMaster, "clients had to wait because this node knew of no master",
