@@ -14,22 +14,20 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// commitTime is how long an entry takes in withSlowLog.
+// commitTime is how long an entry takes after startSlowLog.
 const commitTime = 100 * time.Millisecond
 
-// withSlowLog runs a test in virtual time, in which only commits take any.
-func withSlowLog(t *testing.T, test func(t *testing.T, w *fullStack)) {
+// startSlowLog starts a master for use in a synctest bubble, where only commits take any time.
+func startSlowLog(t *testing.T) *fullStack {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		w := startFullStackOn(t, newMemoryListener(), func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
-			c.ReadMode = config.ReadLease
-		})
-		if err := w.proposer.RaiseLevel(t.Context(), 2); err != nil {
-			t.Fatal(err)
-		}
-		w.loop.SetDelay(commitTime)
-		test(t, w)
+	w := startFullStackOn(t, newMemoryListener(), func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
+		c.ReadMode = config.ReadLease
 	})
+	if err := w.proposer.RaiseLevel(t.Context(), 2); err != nil {
+		t.Fatal(err)
+	}
+	w.loop.SetDelay(commitTime)
+	return w
 }
 
 // sendEach sends commands one by one, each once the server has dealt with the previous one.
@@ -52,7 +50,8 @@ func (p *peer) wantAfter(commits int, replies ...string) {
 }
 
 func TestWritesJoinQueuedBatch(t *testing.T) {
-	withSlowLog(t, func(t *testing.T, w *fullStack) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startSlowLog(t)
 		other, shared := w.dial(t), w.dial(t)
 		other.sendEach("SET other 1")
 		shared.sendEach("INCR n", "GET n", "ECHO x", "INCR n", "MULTI", "INCR n", "EXEC", "INCR n")
@@ -65,7 +64,8 @@ func TestWritesJoinQueuedBatch(t *testing.T) {
 // Writes that arrive behind an entry share the next one with other clients' writes, and the reads
 // ahead of them do not wait for it.
 func TestBacklogReachesNextEntry(t *testing.T) {
-	withSlowLog(t, func(t *testing.T, w *fullStack) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startSlowLog(t)
 		other, shared := w.dial(t), w.dial(t)
 		shared.sendEach("INCR n", "GET n", "INCR n", "GET n")
 		other.sendEach("SET other 1")
@@ -78,7 +78,8 @@ func TestBacklogReachesNextEntry(t *testing.T) {
 
 // A connection that keeps writing does not lose its place in a long queue.
 func TestBatchKeepsItsPlaceInLongQueue(t *testing.T) {
-	withSlowLog(t, func(t *testing.T, w *fullStack) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startSlowLog(t)
 		w.dial(t).sendEach("SET other 1")
 		shared := w.dial(t)
 		shared.sendEach("INCR n")
@@ -92,7 +93,8 @@ func TestBatchKeepsItsPlaceInLongQueue(t *testing.T) {
 }
 
 func TestBulkLoadFillsEntries(t *testing.T) {
-	withSlowLog(t, func(t *testing.T, w *fullStack) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startSlowLog(t)
 		const keys = 4000
 		var load []byte
 		for i := range keys {
@@ -145,10 +147,11 @@ func TestReadWaitsForPendingRemovalOfItsKey(t *testing.T) {
 		{[]string{"EVAL redis.call('del',KEYS[1]) 1 session"}, 1},
 		{[]string{"SET other 2", "GET session", "DEL session"}, 2}, // still in the backlog
 	} {
-		withSlowLog(t, func(t *testing.T, w *fullStack) {
+		synctest.Test(t, func(t *testing.T) {
+			w := startSlowLog(t)
 			remover, reader := w.dial(t), w.dial(t)
 			reader.want("MSET session 1 other 1", "OK")
-			go io.Copy(io.Discard, remover.conn) //nolint:errcheck // ends when the test closes it
+			go io.Copy(io.Discard, remover.conn) // ends when the test closes it
 			remover.sendEach(c.removal...)
 
 			reader.send("GET other")
@@ -161,7 +164,8 @@ func TestReadWaitsForPendingRemovalOfItsKey(t *testing.T) {
 
 // P7: a removal that will not execute soon, or at all, delays nobody.
 func TestIneffectiveRemovalDelaysNoRead(t *testing.T) {
-	withSlowLog(t, func(t *testing.T, w *fullStack) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startSlowLog(t)
 		reader, denied, blocked := w.dial(t), w.dial(t), w.dial(t)
 		reader.want("ACL SETUSER app on nopass ~app +@all", "OK")
 		denied.want("AUTH app x", "OK")
@@ -175,7 +179,8 @@ func TestIneffectiveRemovalDelaysNoRead(t *testing.T) {
 
 // A skipped renewal needs no commit, unless it has to see an earlier write.
 func TestSkippedRenewalBypassesLog(t *testing.T) {
-	withSlowLog(t, func(t *testing.T, w *fullStack) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startSlowLog(t)
 		p, other := w.dial(t), w.dial(t)
 		p.want("SESSION POLICY SET web PREFIX sess: IDLENGTH 4 TOMBSTONE 0 TOUCHAFTER 60", "OK")
 		p.want("SET sess:aaaa v EX 3600", "OK")
