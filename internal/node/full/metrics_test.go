@@ -91,7 +91,8 @@ var onlyOn = map[string]string{
 // The checks share a cluster. The last one changes the counters that the second one expects.
 func TestMetricsPort(t *testing.T) {
 	t.Parallel()
-	all := trio(t, nil, "session-policy", "web PREFIX sess: OWNER @json/user TOMBSTONE 60")
+	// Without leases, holdfast_lease_invalid is always present, even on the master.
+	all := trio(t, nil, "read-mode", "quorum", "session-policy", "web PREFIX sess: OWNER @json/user TOMBSTONE 60")
 	master := waitMaster(t, all...)
 	testHealthEndpoints(t, all, master)
 	testMetricValues(t, all, master)
