@@ -72,7 +72,7 @@ func (r Results) caveats(section string) string {
 	if len(list) == 0 {
 		return ""
 	}
-	return "\n**Problems in this run:**\n\n- " + strings.Join(list, "\n- ") + "\n"
+	return "\n| problems in this run |\n|---|\n| " + strings.Join(list, " |\n| ") + " |\n"
 }
 
 // objection returns the reason why l is implausible next to the other results, or "".

@@ -79,7 +79,7 @@ func TestContradictionsAreReported(t *testing.T) {
 		"range from 70,000 to 150,000":         loadOf(Holdfast, "SET", 16, 70, 150, 150),
 		"no master":                            failed,
 	} {
-		if list := plausible().with(l).caveats("throughput"); strings.Count(list, "\n- ") != 1 || !strings.Contains(list, want) {
+		if list := plausible().with(l).caveats("throughput"); strings.Count(list, "|\n| ") != 1 || !strings.Contains(list, want) {
 			t.Errorf("got %q, want %q", list, want)
 		}
 	}
@@ -122,7 +122,7 @@ func TestEveryRunIsPublished(t *testing.T) {
 
 	save("sessions", Run{}, Results{Sessions: []Percentiles{{Name: "all writes", Commands: 7}}, SessionFailures: []string{"too slow"}})
 	save("throughput", Run{Baseline: redis}, plausible().with(loadOf(Holdfast, "HSET", 1, 99, 99, 99)))
-	expect(t, readme(), "| all writes | 7 |", "- too slow", "| HSET | 99.0 ", "- Holdfast, SET: far slower than HSET")
+	expect(t, readme(), "| all writes | 7 |", "| too slow", "| HSET | 99.0 ", "| Holdfast, SET: far slower than HSET")
 
 	save("throughput", Run{Baseline: redis}, plausible())
 	save("partition", Run{Aborted: "no master"}, Results{})
@@ -159,7 +159,7 @@ func TestPageViewTargets(t *testing.T) {
 		"| p99 of the slower command, shared | 3.00 W | at most 2.5 | **no** |",
 		"| write p99, backup | 1.00 × quiet | at most 1.5 | **no** |",
 		"| 50.0 MB/s | at least 40 | yes |",
-		"- Holdfast, backup: the master changed")
+		"| Holdfast, backup: the master changed")
 	if r.Failure() == nil {
 		t.Error("the failed scenario does not fail the run")
 	}
