@@ -205,7 +205,11 @@ func (c *client) runPipeline(cmds []resp.Command) error {
 	}
 	c.pushes.sendInvalidations() // send pending invalidations ahead of this pipeline's replies
 
-	for handled := 0; len(cmds) > 0 && c.handleAll(cmds); {
+	for handled := 0; len(cmds) > 0; {
+		open := c.handleAll(cmds)
+		if !open {
+			break
+		}
 		handled += len(cmds)
 		cmds = c.readAhead(handled < maxExtendedPipeline)
 	}

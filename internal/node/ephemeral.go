@@ -59,10 +59,7 @@ func (n *Node) save(ctx context.Context) error {
 	if n.settings.Config().Ephemeral {
 		return ErrEphemeral
 	}
-
-	endHurry := n.raft.Compactor().Hurry()
-	defer endHurry()
-	return n.raft.Snapshot(ctx)
+	return foregroundSaver{n.raft.Compactor()}.Snapshot(ctx)
 }
 
 // Abort is like Close, but a master does not hand over first.

@@ -47,7 +47,8 @@ func NewExecutor(cfg ExecutorConfig) *Executor { return &Executor{cfg} }
 // batches bypass the log. If memory or disk space is low, the affected writes are rejected
 // individually, as they are for local clients.
 func (e *Executor) Submit(b *command.Batch) {
-	if e.cfg.Paused(slices.ContainsFunc(b.Requests, isLogged)) {
+	writes := slices.ContainsFunc(b.Requests, isLogged)
+	if e.cfg.Paused(writes) {
 		// The sender retries as it does during an election. Holding the batch here instead would
 		// leave it in doubt once the sender's timeout expires.
 		b.Start()
@@ -67,7 +68,7 @@ func (e *Executor) Submit(b *command.Batch) {
 		}
 	}
 	if !slices.ContainsFunc(rejected, func(err error) bool { return err != nil }) {
-		e.execute(b)
+		e.execute(b, writes)
 		return
 	}
 	b.Start()
@@ -79,11 +80,12 @@ func isLogged(r command.Request) bool {
 	return r.Any(func(c *command.Call) bool { return c.Spec.Do.Route != command.RouteRead })
 }
 
-// execute starts b. The confirmation and proposal timeouts bound its goroutines.
-func (e *Executor) execute(b *command.Batch) {
+// execute starts b, where writes tells whether any of its requests is logged. The confirmation and
+// proposal timeouts bound its goroutines.
+func (e *Executor) execute(b *command.Batch, writes bool) {
 	notRenewal := func(r command.Request) bool { return !r.MayRenew() }
 	switch {
-	case !slices.ContainsFunc(b.Requests, isLogged):
+	case !writes:
 		b.Start()
 		go e.read(b)
 	case e.cfg.FSM.SkipsRenewals() && !slices.ContainsFunc(b.Requests, notRenewal):
@@ -141,7 +143,7 @@ func (e *Executor) executeAccepted(b *command.Batch, rejected []error) {
 		}
 	}
 	if len(rest.Requests) > 0 {
-		e.execute(rest)
+		e.execute(rest, slices.ContainsFunc(rest.Requests, isLogged))
 		<-rest.Done()
 	}
 	executed := rest.Requests
