@@ -1,10 +1,12 @@
 package respserver
 
 import (
+	"slices"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
 )
 
 // This file turns a segment into a batch, and the batch's results into replies.
@@ -14,19 +16,48 @@ import (
 // transaction of its own, which counts toward the entry's budget and saves the later write a second
 // commit. Long reads after the last write wait until the batch is done.
 
+// maxSmallKeysBytes is the total size up to which the keys of a read count as small.
+const maxSmallKeysBytes = 64 << 10
+
 // mayLogRead reports whether the long read s could be logged if a write were to follow it.
 func (c *client) mayLogRead(s *step) bool {
-	if !c.state.role.Master { // a forwarded reply is buffered in full, however large
+	master := c.state.role.Master
+	if !master && !c.forwardsReads() {
 		return false
 	}
 
-	// Every node executes a logged read, so it should not be one that searches or combines keys.
-	unsuitable := func(q *command.Call) bool {
-		combines := !q.Spec.Has(command.FlagFast) && len(q.Spec.KeysOf(nil, q.Args)) > 1
-		return combines || !q.Spec.NamesAllKeys(q.Args) || q.Spec.PerNode
-	}
+	// Every node executes a logged read, so it must be deterministic and should be cheap.
+	unsuitable := func(q *command.Call) bool { return q.Spec.PerNode || !q.Spec.NamesAllKeys(q.Args) }
 	r := s.asTransaction()
-	return !r.Any(unsuitable) && !r.Heavy() && checkEntrySize(c, r) == nil
+	if r.Any(unsuitable) || r.Heavy() || checkEntrySize(c, r) != nil {
+		return false
+	}
+
+	// Large keys are expensive to combine, and a forwarded reply is buffered in full.
+	return !r.Any(func(q *command.Call) bool {
+		keys := q.Spec.KeysOf(nil, q.Args)
+		sizeMatters := !master || len(keys) > 1 && !q.Spec.Has(command.FlagFast)
+		return sizeMatters && !c.srv.hasSmallKeys(q, keys)
+	})
+}
+
+// hasSmallKeys predicts from the local state whether the keys of c are small. If the prediction is
+// wrong, the read is still subject to the limits of a transaction.
+func (s *Server) hasSmallKeys(c *command.Call, keys []command.KeyAt) bool {
+	if len(keys) > maxViewArgs {
+		return false
+	}
+
+	var size int64
+	s.cfg.Data.View(c.DB, func(r *store.Reader) {
+		size = 0
+		for _, at := range keys {
+			if e := r.Peek(c.Args[at.Pos]); e != nil {
+				size += e.Size()
+			}
+		}
+	})
+	return size <= maxSmallKeysBytes
 }
 
 // asTransaction returns the request by which the long read s is logged.
@@ -54,10 +85,16 @@ func (s *step) setResult(r *command.Request) {
 	}
 }
 
+// usesLog reports whether the batch that starts at steps[from] goes through the log. Otherwise it
+// consists of forwarded reads.
+func (g *segment) usesLog(from int) bool {
+	return !g.forwardsReads || slices.ContainsFunc(g.steps[from:], func(s step) bool { return s.kind == stepLog })
+}
+
 // batchEnd returns the index just past the last step of the batch that starts at steps[from].
 func (g *segment) batchEnd(from int) (to int) {
 	to = len(g.steps)
-	if g.logSteps == 0 { // forwarded reads
+	if !g.usesLog(from) {
 		return to
 	}
 
@@ -103,11 +140,11 @@ func (g *segment) start(from int, again bool, onDone func()) {
 	b.Resubmitted, b.ExpectsMaster, b.Caching, b.OnDone = again, lc.sawMaster.Load(), g.track.on, onDone
 	b.Backlog.Shared.Store(g.shared > 0)
 
-	to := g.batchEnd(from)
+	to, usesLog := g.batchEnd(from), g.usesLog(from)
 	for i := from; i < to; i++ {
 		switch s := &g.steps[i]; {
 		case s.kind == stepAnswered:
-		case s.long && g.logSteps > 0:
+		case s.long && usesLog:
 			b.Requests = append(b.Requests, s.asTransaction())
 		default:
 			b.Requests = append(b.Requests, s.request())
@@ -152,6 +189,12 @@ func (g *segment) collect(from int) {
 		lc.sock.Resume() // see readAhead
 	}
 
+	// These replies tell runViaLog where to execute the reads that follow the batch.
+	postponed := resp.ErrReadLocally
+	if g.forwardsReads {
+		postponed = resp.ErrDeferred
+	}
+
 	results := b.Requests
 	for i := from; i < len(g.steps); i++ {
 		switch s := &g.steps[i]; {
@@ -161,8 +204,8 @@ func (g *segment) collect(from int) {
 			g.timing.measured += totalDuration(&results[0])
 			g.inDoubt = g.inDoubt || results[0].Outcome == command.InDoubt
 			results = results[1:]
-		default: // not in the batch; runViaLog executes such reads next
-			s.reply, s.rejected = resp.Err(resp.ErrReadLocally), true
+		default:
+			s.reply, s.rejected = resp.Err(postponed), true
 		}
 	}
 

@@ -200,7 +200,7 @@ func (c Config) withDefaults() Config {
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	c.ReadBarrier = cmp.Or(c.ReadBarrier, c.Confirm)
 	c.ReadMode = cmp.Or(c.ReadMode, config.ReadQuorum)
-	c.Removals = cmp.Or(c.Removals, blocking.NewRemovals())
+	c.Removals = cmp.Or(c.Removals, blocking.NewRemovals(c.Clock))
 	if c.Latency == nil {
 		c.Latency = latency.NewEvents(func() int64 { return c.Clock.WallMilli() / 1000 })
 	}

@@ -107,7 +107,7 @@ func (c *client) addToBacklog(args [][]byte) {
 	ahead.hasWrite = true
 
 	// A client must not be able to delay reads of keys that it may not remove.
-	if user := c.sess.identity.user; blocking.MayRemove(spec) && user != nil {
+	if user := c.sess.identity.user; user != nil && call.MayRemove(c.srv.cfg.Clock.WallMilli) {
 		if denial, _ := spec.Denies(user, args); denial == acl.Permitted {
 			r := command.Request{Call: call}
 			ahead.removal = c.srv.cfg.Removals.Add(ahead.removal, &r)

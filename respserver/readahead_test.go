@@ -142,6 +142,10 @@ func TestReadWaitsForPendingRemovalOfItsKey(t *testing.T) {
 		commits int
 	}{
 		{[]string{"DEL x session"}, 1},
+		{[]string{"DEL" + strings.Repeat(" x", 5000) + " session"}, 1},
+		{[]string{"EXPIRE other 60; EXPIRE session 0"}, 1},
+		{[]string{"EXPIREAT other 99999999999; PEXPIREAT session 1"}, 1},
+		{[]string{"GETEX session EXAT 1"}, 1},
 		{[]string{"RENAME session new"}, 1},
 		{[]string{"MULTI; UNLINK session; EXEC"}, 1},
 		{[]string{"EVAL redis.call('del',KEYS[1]) 1 session"}, 1},
@@ -160,6 +164,33 @@ func TestReadWaitsForPendingRemovalOfItsKey(t *testing.T) {
 			reader.wantAfter(c.commits, ":0")
 		})
 	}
+}
+
+func TestReadWaitsForPendingFlush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startSlowLog(t)
+		remover, reader := w.dial(t), w.dial(t)
+		for _, flush := range []string{"FLUSHDB", "FLUSHALL"} {
+			reader.want("SET session 1", "OK")
+			remover.sendEach(flush)
+			reader.want("EXISTS session", ":0")
+			remover.wantAll("OK")
+		}
+	})
+}
+
+// Every node would have to execute a logged read, so only small keys are combined in the log.
+func TestOnlySmallKeysAreCombinedInLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := startSlowLog(t).dial(t)
+		p.want("SADD small m", ":1")
+		p.want("SADD large m "+strings.Repeat("x", 100_000), ":2")
+
+		p.send("INCR n", "SINTER small small", "INCR n")
+		p.wantAfter(1, ":1", "[m]", ":2")
+		p.send("INCR n", "SINTER small large", "INCR n")
+		p.wantAfter(2, ":3", "[m]", ":4")
+	})
 }
 
 // P7: a removal that will not execute soon, or at all, delays nobody.

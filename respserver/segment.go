@@ -89,6 +89,8 @@ type segment struct {
 	hasLongRead bool            // one of the reads must not run inline
 	executing   bool
 
+	forwardsReads bool // client.forwardsReads when the segment began to execute
+
 	submitted bool              // the batch has been submitted, and its results are yet to be collected
 	removal   *blocking.Removal // the keys that the current or next batch removes
 	ahead     backlog           // the commands that have arrived behind the current pipeline
@@ -333,12 +335,13 @@ func (c *client) runSegment() {
 	if len(g.steps) == 0 || g.executing {
 		return
 	}
-	g.executing = true
+
+	g.executing, g.forwardsReads = true, c.forwardsReads()
 	switch {
 	case g.steps[0].read != nil:
 		g.timing.reason = activity.WaitConfirmation
 		c.runBlockedRead(&g.steps[0])
-	case g.logSteps > 0 || c.forwardsReads():
+	case g.logSteps > 0 || g.forwardsReads:
 		g.timing.reason = activity.WaitLog
 		if !c.state.role.Master {
 			g.timing.reason = activity.WaitMaster
@@ -436,7 +439,7 @@ func (c *client) runReads() (answered int) {
 // returns false.
 func (c *client) beginReads() bool {
 	g := &c.seg
-	if g.noMaster || !g.awaitReadable(g.steps) {
+	if g.noMaster || !g.awaitReadable() {
 		g.fail(0, len(g.steps), errNoMasterReply)
 		return false
 	}
@@ -448,11 +451,13 @@ func (c *client) beginReads() bool {
 	return true
 }
 
-// awaitReadable waits until the local state is recent enough for the given steps, and reports
+// awaitReadable waits until the local state is recent enough for the segment's reads, and reports
 // whether it succeeded.
-func (g *segment) awaitReadable(steps []step) bool {
+func (g *segment) awaitReadable() bool {
 	own := cmp.Or(g.removal, g.ahead.removal)
-	g.srv.cfg.Removals.Await(g.state.lc.ctx, own, len(steps), func(i int) command.Request { return steps[i].request() })
+	request := func(i int) command.Request { return g.steps[i].request() }
+	g.srv.cfg.Removals.Await(g.state.lc.ctx, own, len(g.steps), request)
+
 	return g.state.awaitReadBarrier()
 }
 

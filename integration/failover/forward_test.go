@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -152,6 +153,48 @@ func TestForwardedLargeValuesAndPipelines(t *testing.T) {
 	for i, reply := range replies {
 		if want := int64(i/14 + 1); reply.Int() != want {
 			t.Fatalf("reply %d is %v, want %d", i, reply, want)
+		}
+	}
+}
+
+// Through a replica, too, long reads between writes share the writes' log entry. The client needs
+// no permission for the transactions by which they are logged.
+func TestForwardedLongReadsShareEntryWithWrites(t *testing.T) {
+	t.Parallel()
+	c := harness.StartStableCluster(t, testkit.ClusterOptions{})
+	at := c.WaitHealthy(harness.Timeout)
+	r := testkit.MustDial(t, c.Nodes[(at+1)%3].Addr())
+	r.MustDo(t, "ACL", "SETUSER", "app", "on", "nopass", "~*", "+@hash", "+select")
+	r.MustDo(t, "AUTH", "app", "any")
+	r.MustDo(t, "SELECT", "1")
+
+	const writes = 100
+	var commands [][]string
+	for range writes {
+		commands = append(commands, []string{"HINCRBY", "h", "n", "1"}, []string{"HGETALL", "h"})
+	}
+
+	applied := func() int {
+		info := testkit.ParseInfo(string(harness.MustQuery(t, c.Nodes[at], "INFO", "everything").Text))
+		index, err := strconv.Atoi(info["raft_applied_index"])
+		if err != nil {
+			t.Fatal(err)
+		}
+		return index
+	}
+
+	before := applied()
+	replies, err := r.Pipeline(commands...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if entries := applied() - before; entries > writes/2 {
+		t.Errorf("%d writes took %v entries", writes, entries)
+	}
+
+	for i := range writes {
+		if got := replies[2*i+1]; len(got.Elems) != 2 || got.Elems[1].Int() != int64(i+1) {
+			t.Fatalf("HGETALL = %v after %d increments", got, i+1)
 		}
 	}
 }

@@ -282,6 +282,22 @@ func (c *Call) AdmitQueued(r *store.Reader) error {
 	return c.Admit(r)
 }
 
+// MayRemove predicts from the arguments whether c deletes or renames its keys, or flushes a
+// database. Any script that writes may do so, and so does an expire time that has already passed.
+// The arguments must have a valid arity. now returns the Unix time in milliseconds.
+func (c *Call) MayRemove(now func() int64) bool {
+	s := c.Spec
+	if s.Do.renewal == nil {
+		return s.Flags&(FlagRemoves|FlagFlushes) != 0 || s.Do.Script != nil && s.Do.Logged()
+	}
+
+	when := s.Do.renewal(c.Args).expiry
+	if when.relative {
+		return when.milli <= 0
+	}
+	return when.given && when.milli <= now()
+}
+
 func outOfMemory(r *store.Reader) error {
 	if limit := r.System().Settings.MaxMemory; limit > 0 && r.Used() > limit {
 		return resp.ErrOOM

@@ -102,7 +102,7 @@ func newBase(cfg *Config, later *Node) (*base, error) {
 		state: state, table: table, advertiser: advertiser, members: members, roles: roles,
 		requests: requests, memory: memory, latency: latency.NewEvents(func() int64 { return clk.WallMilli() / 1000 }),
 		channels: channels, messages: messages, outbox: mesh.NewOutbox(state), tracked: tracking.New(tracking.Limits{}),
-		removals: blocking.NewRemovals(),
+		removals: blocking.NewRemovals(clk),
 		waits:    blocking.New(blocking.Config{Process: later.processID, End: later.endWait, Timeouts: &requests.Timeouts}),
 		upstream: psyncserver.New(psyncserver.Config{
 			Store: state, Log: log, Version: command.RedisVersion,

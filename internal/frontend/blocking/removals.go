@@ -3,6 +3,7 @@ package blocking
 import (
 	"context"
 	"hash/maphash"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,15 +15,20 @@ import (
 const (
 	// maxRemovalDelay limits how long a Removal delays reads, in case the log or its client stalls.
 	maxRemovalDelay = time.Second
-	// maxRemovalKeys limits the keys of a Removal, and the arguments of a command that takes part.
-	maxRemovalKeys = 4096
+	// manyKeys is the size of a Removal after which the table's memory is reclaimed.
+	manyKeys = 4096
 )
+
+// allKeys takes the place of a key's hash for a flush. Like the hashes, it ignores the database,
+// because a false match merely delays a read.
+const allKeys = 0
 
 // Removals tracks the keys whose deletion or rename is waiting for the log, so that reads of those
 // keys can wait too. Linearizability does not require that. However, applications check that a
 // session exists and then write to it, and a read that overtakes a logout would widen this race
 // from microseconds to a whole commit. Removals is safe for concurrent use.
 type Removals struct {
+	clock   clock.Clock
 	seed    maphash.Seed
 	pending atomic.Int64 // number of unreleased removals; lets reads skip the lock
 	lastSeq atomic.Uint64
@@ -39,51 +45,58 @@ type Removal struct {
 	done     chan struct{}
 }
 
-// NewRemovals returns an empty table.
-func NewRemovals() *Removals {
-	return &Removals{seed: maphash.MakeSeed(), byKey: map[uint64]*Removal{}}
-}
-
-// MayRemove reports whether a command may delete or rename its keys, as any script may.
-func MayRemove(s *command.Spec) bool {
-	return s.Has(command.FlagRemoves) || s.Do.Script != nil && s.Do.Logged()
+// NewRemovals returns an empty table, which uses clk to recognize expire times that have passed.
+func NewRemovals(clk clock.Clock) *Removals {
+	return &Removals{clock: clk, seed: maphash.MakeSeed(), byKey: map[uint64]*Removal{}}
 }
 
 // Add adds the keys that r may remove to x and returns the result, which the caller must release.
+// It uses memory in proportion to the number of arguments.
 func (t *Removals) Add(x *Removal, r *command.Request) *Removal {
 	r.Any(func(c *command.Call) bool {
-		if MayRemove(c.Spec) {
-			t.eachKey(c, func(key uint64) { x = t.addLocked(x, key) })
+		switch {
+		case !c.MayRemove(t.clock.WallMilli):
+		case c.Spec.Has(command.FlagFlushes):
+			x = t.add(x, allKeys)
+		default:
+			t.eachKey(c, func(key uint64) { x = t.add(x, key) })
 		}
 		return false
 	})
 	return x
 }
 
-func (t *Removals) addLocked(x *Removal, key uint64) *Removal {
+func (t *Removals) add(x *Removal, key uint64) *Removal {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
 	if x == nil {
 		x = &Removal{seq: t.lastSeq.Add(1), deadline: clock.Mono() + maxRemovalDelay, done: make(chan struct{})}
 		t.pending.Add(1)
 	}
-	if len(x.keys) < maxRemovalKeys && t.byKey[key] != x {
+	if t.byKey[key] != x {
 		t.byKey[key] = x
 		x.keys = append(x.keys, key)
 	}
 	return x
 }
 
-// eachKey calls fn with the hash of each key of c, while holding the lock.
+// latest returns the latest removal of a key, or nil.
+func (t *Removals) latest(key uint64) *Removal {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byKey[key]
+}
+
+// eachKey calls fn with the hash of each key of c.
 func (t *Removals) eachKey(c *command.Call, fn func(key uint64)) {
-	if c.Spec == nil || len(c.Args) > maxRemovalKeys {
+	if c.Spec == nil {
 		return
 	}
 
 	var few [4]command.KeyAt
 	for _, at := range c.Spec.KeysOf(few[:0], c.Args) {
-		key := maphash.Bytes(t.seed, c.Args[at.Pos])
-		t.mu.Lock()
-		fn(key)
-		t.mu.Unlock()
+		fn(maphash.Bytes(t.seed, c.Args[at.Pos]))
 	}
 }
 
@@ -100,6 +113,10 @@ func (t *Removals) Release(x *Removal) {
 			delete(t.byKey, key)
 		}
 	}
+	if len(x.keys) > max(manyKeys, len(t.byKey)) { // a Go map never shrinks
+		t.byKey = maps.Collect(maps.All(t.byKey))
+	}
+
 	t.pending.Add(-1)
 	close(x.done)
 }
@@ -118,12 +135,13 @@ func (t *Removals) Await(ctx context.Context, own *Removal, n int, request func(
 	}
 
 	// Collect them first, because a later removal of the same key replaces an earlier one.
-	var earlier []*Removal
+	earlier := map[*Removal]bool{}
 	collect := func(key uint64) {
-		if x := t.byKey[key]; x != nil && x.seq <= last {
-			earlier = append(earlier, x)
+		if x := t.latest(key); x != nil && x.seq <= last {
+			earlier[x] = true
 		}
 	}
+	collect(allKeys)
 	for i := range n {
 		r := request(i)
 		t.eachKey(&r.Call, collect)
@@ -134,7 +152,7 @@ func (t *Removals) Await(ctx context.Context, own *Removal, n int, request func(
 		}
 	}
 
-	for _, x := range earlier {
+	for x := range earlier {
 		select {
 		case <-x.done:
 		case <-time.After(x.deadline - clock.Mono()):
