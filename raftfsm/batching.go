@@ -25,7 +25,7 @@ const (
 	maxLinger = 2 * time.Millisecond
 	// maxSkips caps the number of entries that are sent without lingering after a linger times out.
 	maxSkips = 256
-	// manySenders is more than are likely to arrive during a linger by chance.
+	// manySenders is a number of senders that is unlikely to arrive by chance during a linger.
 	manySenders = 16
 )
 

@@ -167,14 +167,16 @@ func (c *client) sendReply(v resp.Value, muted bool) {
 	c.replies.write(v, muted)
 }
 
-// isPrompt reports whether a local command can run while earlier commands are still pending.
-func isPrompt(s *command.Spec) bool { return s.Flags&(command.FlagFast|command.FlagNoQueue) != 0 }
+// runsImmediately reports whether a local command can run while earlier commands are still pending.
+func runsImmediately(s *command.Spec) bool {
+	return s.Flags&(command.FlagFast|command.FlagNoQueue) != 0
+}
 
 // runLocal runs a local command and replies. If the command may be slow or may affect earlier
 // commands, the pending segment runs first.
 func (c *client) runLocal(s *step) {
-	prompt := isPrompt(s.call.Spec) || s.call.entry.isCaching
-	if !prompt && !c.runSegmentBefore(s.call.entry, s.muted) {
+	immediate := runsImmediately(s.call.Spec) || s.call.entry.isCaching
+	if !immediate && !c.runSegmentBefore(s.call.entry, s.muted) {
 		return
 	}
 

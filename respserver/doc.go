@@ -8,7 +8,8 @@
 //     lifecycle.go controls when it blocks, parks and closes. Package clientconn does the I/O.
 //   - input.go reads requests. dispatch.go, prechecks.go, segment.go and transaction.go execute
 //     them, using localstate.go for reads and batch.go for writes. reply.go encodes the replies.
-//   - readahead.go reads on while a batch waits, and shortcut.go answers what need not wait for it.
+//   - readahead.go keeps reading while a batch is in flight, and shortcut.go answers the commands
+//     that do not depend on the batch.
 //   - auth.go authenticates clients. cmd_*.go contain command handlers and their specs.
 //   - apis.go presents a connection to the packages in internal/frontend that implement the
 //     commands that observe or administer. stats.go reports executed commands to them.

@@ -19,7 +19,7 @@ import (
 // can still fail. No command can therefore overtake one that is rejected or in doubt.
 
 const (
-	// maxExtendedPipeline is the number of commands at which no more join a pipeline. It bounds the
+	// maxExtendedPipeline is the size at which a pipeline stops accepting commands. It bounds the
 	// cost of resubmitting the batch, and how long the connection acts on the same role.
 	maxExtendedPipeline = 128
 	// sharedPipelines is the number of pipelines for which a connection counts as shared after a
@@ -92,7 +92,7 @@ func (c *client) addToBacklog(args [][]byte) {
 		ahead.blocked = true
 		return
 	case spec.Do.Route == command.RouteLocal:
-		ahead.blocked = !isPrompt(spec)
+		ahead.blocked = !runsImmediately(spec)
 		return
 	}
 

@@ -63,7 +63,7 @@ func (g *segment) countSkipped() {
 	for i := g.cursor.from; i < g.cursor.to; i++ {
 		if g.steps[i].kind == stepLog {
 			g.srv.cfg.Renewals.CountSkippedRenewals(1)
-			g.wrote = true // WAIT must cover the write that has made this one unnecessary
+			g.wrote = true // WAIT must cover the earlier write that set the key's TTL
 		}
 	}
 }

@@ -95,7 +95,7 @@ type Batch struct {
 	Caching bool
 	// OnDone, if not nil, is called just before Done fires, on any goroutine. It must not block.
 	OnDone func()
-	// Backlog describes what the client has sent behind the batch.
+	// Backlog describes what the client has sent after the batch.
 	Backlog Backlog
 
 	left atomic.Int32

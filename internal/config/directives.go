@@ -363,7 +363,7 @@ var clusterDirectives = []Directive{
 	{
 		Name: "read-mode", Group: groupCluster, Default: ReadLease, Common: true,
 		Short: "How the master serves reads.",
-		Long: "With `lease`, the master replies without contacting other nodes. Reads are never stale, provided that the nodes' clocks keep running at about the same rate; see docs/consistency.md. " +
+		Long: "With `lease`, the master replies without contacting other nodes. Reads are never stale, provided that the nodes' clocks run at about the same rate and no hypervisor stops them; see docs/consistency.md. " +
 			"With `quorum`, a majority first confirms that this node is still the master, which assumes nothing about clocks but costs a round trip per read. " +
 			"With `local`, the node replies immediately from its own state, as Redis does.",
 		kind: enumKind(func(c *Config) *string { return &c.ReadMode }, ReadQuorum, ReadLease, ReadLocal),

@@ -127,7 +127,7 @@ func (r Results) targets() string {
 	if load := r.scenario("load"); load.LoadedBytes > 0 {
 		const target = 40
 		got := ratio(load.LoadedBytes, load.Millis) / 1000
-		row("loading over one connection", fmt.Sprintf("%.1f MB/s", got), fmt.Sprint("at least ", target), got >= target)
+		row("bulk load over one connection", fmt.Sprintf("%.1f MB/s", got), fmt.Sprint("at least ", target), got >= target)
 	}
 
 	if w > 0 {

@@ -47,8 +47,8 @@ type Config struct {
 
 	// Pacer observes the appends and paces the reads for lagging followers. It may be nil.
 	Pacer *durable.Pacer
-	// Replicating reports whether Raft can be reading the entry at index only to send it to a
-	// follower, so that the read may be delayed.
+	// Replicating reports whether a read of the entry at index must be for a follower, in which
+	// case it may be delayed.
 	Replicating func(index uint64) bool
 
 	// These callbacks let a leader replicate entries before they reach its own disk, provided that

@@ -81,7 +81,7 @@ owner. Choose the path that the application's login sets.
 `
 	beforeApplying = `
 The application must change the session ID at login; otherwise, use TOMBSTONE 0.
-Add TOUCHAFTER 60 to skip most writes that only renew a TTL, if sessions may expire a minute early.
+Add TOUCHAFTER 60 to skip most TTL renewals; sessions can then expire up to a minute early.
 Nothing was changed. To set a policy, %s.
 If "` + policyName + `" is already the name of a policy, choose another.
 `
