@@ -26,38 +26,40 @@ func (c *client) mayLogRead(s *step) bool {
 		return false
 	}
 
-	// Every node executes a logged read, so it must be deterministic and should be cheap.
+	// Every node executes a logged read, so it must be deterministic and must not scan the keyspace.
 	unsuitable := func(q *command.Call) bool { return q.Spec.PerNode || !q.Spec.NamesAllKeys(q.Args) }
 	r := s.asTransaction()
 	if r.Any(unsuitable) || r.Heavy() || checkEntrySize(c, r) != nil {
 		return false
 	}
 
-	// Large keys are expensive to combine, and a forwarded reply is buffered in full.
-	return !r.Any(func(q *command.Call) bool {
-		keys := q.Spec.KeysOf(nil, q.Args)
-		sizeMatters := !master || len(keys) > 1 && !q.Spec.Has(command.FlagFast)
-		return sizeMatters && !c.srv.hasSmallKeys(q, keys)
-	})
+	// A replica buffers the reply to a logged read in full, whereas it streams its own replies.
+	return master || !r.Any(c.srv.mayReadLargeKeys)
 }
 
-// hasSmallKeys predicts from the local state whether the keys of c are small. If the prediction is
-// wrong, the read is still subject to the limits of a transaction.
-func (s *Server) hasSmallKeys(c *command.Call, keys []command.KeyAt) bool {
+// mayReadLargeKeys predicts from the local state whether the keys of c are large. A missing key may
+// be, because it is often the destination of a RENAME or ZUNIONSTORE that this node has yet to
+// apply. If the prediction is wrong, the read is subject to the limits of a forwarded transaction.
+func (s *Server) mayReadLargeKeys(c *command.Call) bool {
+	keys := c.Spec.KeysOf(nil, c.Args)
 	if len(keys) > maxViewArgs {
-		return false
+		return true
 	}
 
 	var size int64
+	var missing bool
 	s.cfg.Data.View(c.DB, func(r *store.Reader) {
 		size = 0
 		for _, at := range keys {
-			if e := r.Peek(c.Args[at.Pos]); e != nil {
-				size += e.Size()
+			e := r.Peek(c.Args[at.Pos])
+			if e == nil {
+				missing = true
+				return
 			}
+			size += e.Size()
 		}
 	})
-	return size <= maxSmallKeysBytes
+	return missing || size > maxSmallKeysBytes
 }
 
 // asTransaction returns the request by which the long read s is logged.
@@ -151,6 +153,10 @@ func (g *segment) start(from int, again bool, onDone func()) {
 			g.removal = g.srv.cfg.Removals.Add(g.removal, &b.Requests[len(b.Requests)-1])
 		}
 	}
+
+	// Log order alone would let a read overtake a removal that is still in another connection's
+	// backlog, or in a batch that has been withdrawn.
+	g.awaitRemovals(g.steps[from:to], func(s *step) bool { return !s.isLogged() })
 	g.track.remember(g.steps[from:to])
 
 	g.submitted = true

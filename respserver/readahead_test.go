@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -179,17 +180,74 @@ func TestReadWaitsForPendingFlush(t *testing.T) {
 	})
 }
 
-// Every node would have to execute a logged read, so only small keys are combined in the log.
-func TestOnlySmallKeysAreCombinedInLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := startSlowLog(t).dial(t)
-		p.want("SADD small m", ":1")
-		p.want("SADD large m "+strings.Repeat("x", 100_000), ":2")
+// On a shared connection, most reads lie between the writes of other tasks.
+func TestReadBetweenWritesWaitsForPendingRemoval(t *testing.T) {
+	for name, remove := range map[string]func(remover, other *peer) (afterRead func()){
+		"in a backlog": func(remover, _ *peer) func() {
+			remover.sendEach("SET other 1", "DEL session")
+			return func() {}
+		},
+		"in a batch that is extended": func(remover, other *peer) func() {
+			other.sendEach("SET other 1")
+			remover.sendEach("DEL session")
+			return func() { remover.sendEach("SET z 1") }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := startSlowLog(t)
+				remover, reader := w.dial(t), w.dial(t)
+				reader.want("SET session 1", "OK")
+				go io.Copy(io.Discard, remover.conn) // ends when the test closes it
 
-		p.send("INCR n", "SINTER small small", "INCR n")
-		p.wantAfter(1, ":1", "[m]", ":2")
-		p.send("INCR n", "SINTER small large", "INCR n")
-		p.wantAfter(2, ":3", "[m]", ":4")
+				afterRead := remove(remover, w.dial(t))
+				reader.sendEach("SET x 1", "EXISTS session", "SET y 1")
+				afterRead()
+				reader.wantAll("OK", ":0", "OK")
+			})
+		})
+	}
+}
+
+// A write never waits for another client's removal, because the log orders the two.
+func TestWriteSharesEntryWithPendingRemoval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startSlowLog(t)
+		other, remover, writer := w.dial(t), w.dial(t), w.dial(t)
+		other.sendEach("SET other 1")
+		remover.sendEach("DEL session; FLUSHALL")
+		writer.sendEach("SET session 1")
+
+		other.wantAfter(1, "OK")
+		writer.wantAfter(1, "OK")
+	})
+}
+
+// A replica logs a read only if the reply is likely to be small enough to forward.
+func TestReplicaLogsOnlyReadsOfSmallKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startSlowLog(t)
+		large := strings.Repeat("x", 100_000)
+		w.dial(t).want("RPUSH small x", ":1")
+		w.dial(t).want("RPUSH large "+large, ":1")
+		w.role.Store(&topology.Role{Forward: true, LinkUp: true})
+
+		p := w.dial(t)
+		for _, c := range []struct {
+			write, key, element string
+			logged              uint64
+		}{
+			{"SET a 1", "small", "x", 3},
+			{"SET a 1", "large", large, 2},
+			{"RENAME large renamed", "renamed", large, 2},
+		} {
+			before := w.fsm.Stats().Commands
+			p.send(c.write, "LRANGE "+c.key+" 0 -1", "SET b 1")
+			p.wantAll("OK", "["+c.element+"]", "OK")
+			if logged := w.fsm.Stats().Commands - before; logged != c.logged {
+				t.Errorf("%d commands were logged around a read of %q, want %d", logged, c.key, c.logged)
+			}
+		}
 	})
 }
 

@@ -454,11 +454,21 @@ func (c *client) beginReads() bool {
 // awaitReadable waits until the local state is recent enough for the segment's reads, and reports
 // whether it succeeded.
 func (g *segment) awaitReadable() bool {
-	own := cmp.Or(g.removal, g.ahead.removal)
-	request := func(i int) command.Request { return g.steps[i].request() }
-	g.srv.cfg.Removals.Await(g.state.lc.ctx, own, len(g.steps), request)
-
+	g.awaitRemovals(g.steps, func(*step) bool { return true }) // the writes among them are renewals
 	return g.state.awaitReadBarrier()
+}
+
+// awaitRemovals waits for other clients' pending removals of the keys in the selected steps.
+func (g *segment) awaitRemovals(steps []step, selected func(*step) bool) {
+	// A backlog exists here only if a batch is being resubmitted, so its removal is the older one.
+	own := cmp.Or(g.ahead.removal, g.removal)
+
+	g.srv.cfg.Removals.Await(g.state.lc.ctx, own, len(steps), func(i int) command.Request {
+		if s := &steps[i]; s.kind != stepAnswered && selected(s) {
+			return s.request()
+		}
+		return command.Request{}
+	})
 }
 
 // readNextChunk advances the cursor to the next steps that share a view, and executes them.

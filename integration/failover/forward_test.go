@@ -167,6 +167,11 @@ func TestForwardedLongReadsShareEntryWithWrites(t *testing.T) {
 	r.MustDo(t, "ACL", "SETUSER", "app", "on", "nopass", "~*", "+@hash", "+select")
 	r.MustDo(t, "AUTH", "app", "any")
 	r.MustDo(t, "SELECT", "1")
+	r.MustDo(t, "HSET", "h", "n", "0")
+	testkit.Eventually(t, harness.Timeout, "the replica knows that the hash is small", func() error {
+		keyspace := harness.MustQuery(t, c.Nodes[(at+1)%3], "INFO", "keyspace").Text
+		return testkit.Check(strings.Contains(string(keyspace), "db1:"), "its keyspace is empty")
+	})
 
 	const writes = 100
 	var commands [][]string

@@ -90,10 +90,6 @@ func (t *Removals) latest(key uint64) *Removal {
 
 // eachKey calls fn with the hash of each key of c.
 func (t *Removals) eachKey(c *command.Call, fn func(key uint64)) {
-	if c.Spec == nil {
-		return
-	}
-
 	var few [4]command.KeyAt
 	for _, at := range c.Spec.KeysOf(few[:0], c.Args) {
 		fn(maphash.Bytes(t.seed, c.Args[at.Pos]))
@@ -122,8 +118,8 @@ func (t *Removals) Release(x *Removal) {
 }
 
 // Await waits for the current removals of the keys in n requests, for up to a second or until ctx
-// is done. own is the caller's oldest unreleased removal, or nil. Only older ones count, so that
-// two clients never wait for each other.
+// is done. It ignores zero requests. own is the caller's oldest unreleased removal, or nil. Only
+// older ones count, so that two clients never wait for each other.
 func (t *Removals) Await(ctx context.Context, own *Removal, n int, request func(i int) command.Request) {
 	if t.pending.Load() == 0 {
 		return
@@ -141,15 +137,17 @@ func (t *Removals) Await(ctx context.Context, own *Removal, n int, request func(
 			earlier[x] = true
 		}
 	}
-	collect(allKeys)
 	for i := range n {
 		r := request(i)
-		t.eachKey(&r.Call, collect)
-		if r.Exec != nil {
-			for j := range r.Exec.Queue {
-				t.eachKey(&r.Exec.Queue[j], collect)
-			}
+		if r.Spec == nil {
+			continue
 		}
+
+		collect(allKeys)
+		r.Any(func(c *command.Call) bool {
+			t.eachKey(c, collect)
+			return false
+		})
 	}
 
 	for x := range earlier {
