@@ -69,6 +69,12 @@ func (r Results) caveats(section string) string {
 		}
 	}
 
+	// Most targets are multiples of the idle write, so an inflated one would flatter them.
+	idle, loaded := r.scenario("idle"), r.scenario("pool")
+	if section == "views" && loaded.Count > 0 && ratio(idle.Write.P50, loaded.Write.P50) > noise {
+		list = append(list, idle.Label+": writes were slower than under load, so the ratios are too favorable")
+	}
+
 	if len(list) == 0 {
 		return ""
 	}

@@ -163,6 +163,13 @@ func TestPageViewTargets(t *testing.T) {
 	if r.Failure() == nil {
 		t.Error("the failed scenario does not fail the run")
 	}
+
+	const inflated = "Holdfast, idle: writes were slower than under load"
+	if strings.Contains(r.Tables(), inflated) {
+		t.Error("a plausible baseline is reported")
+	}
+	r.Views[1] = views("idle", 9000, 9200)
+	expect(t, r.Tables(), inflated)
 }
 
 func expect(t *testing.T, text string, wants ...string) {
