@@ -1,7 +1,6 @@
 package verify
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -41,9 +40,14 @@ func (r Result) precedes(next Result) bool { return r.Outcome == testkit.Done &&
 func (c *Client) multiExec(commands ...[]string) Result {
 	results := c.Pipeline(slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}})...)
 	r := results[len(results)-1]
-	// If the cluster is fenced just before EXEC, each read of a read-only transaction fails.
-	succeeded := func(reply testkit.Reply) bool { return !bytes.HasPrefix(reply.Text, []byte("MASTERDOWN")) }
-	if len(r.Elems) > 0 && !slices.ContainsFunc(r.Elems, succeeded) {
+
+	// If the cluster is fenced, or starts to sync or to check its peer, just before EXEC, each read
+	// of a read-only transaction is refused.
+	served := func(reply testkit.Reply) bool {
+		code, _, _ := strings.Cut(string(reply.Text), " ")
+		return reply.Err() == nil || code != "MASTERDOWN" && code != "LOADING"
+	}
+	if len(r.Elems) > 0 && !slices.ContainsFunc(r.Elems, served) {
 		r.Outcome = testkit.Rejected
 	}
 	return r
