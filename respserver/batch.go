@@ -26,7 +26,7 @@ func (c *client) mayLogRead(s *step) bool {
 		return false
 	}
 
-	// Every node executes a logged read, so it must be deterministic and must not scan the keyspace.
+	// Every node executes a logged read, so it must be deterministic and must name its keys.
 	unsuitable := func(q *command.Call) bool { return q.Spec.PerNode || !q.Spec.NamesAllKeys(q.Args) }
 	r := s.asTransaction()
 	if r.Any(unsuitable) || r.Heavy() || checkEntrySize(c, r) != nil {
