@@ -106,7 +106,7 @@ func (x *sessionRules) lookup(t *session.Table, e entry) (s session.Session, fou
 }
 
 func (x *sessionRules) readOwner(t *session.Table, e entry) valueOwner {
-	v := x.tx.store.seeds.readOwner(&t.Policy.Scope, e.keys.borrow(e.value), x.owner[:0])
+	v := x.tx.store.seeds.readOwner(&t.Policy.Scope, e.keys.borrow(e.value), x.tx.Level(), x.owner[:0])
 	x.tx.work += v.work
 	return v
 }

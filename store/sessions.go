@@ -117,15 +117,18 @@ type valueOwner struct {
 }
 
 // readOwner reads the owner of a value in the given scope. The first path that finds an owner wins.
-// Otherwise the value is anonymous if any path says so. buf is scratch space and may be nil.
-func (s *seeds) readOwner(scope *session.Scope, v Value, buf []byte) valueOwner {
+// Otherwise ownerpath.Unowned decides. level is the apply level. buf is scratch space and may be
+// nil.
+func (s *seeds) readOwner(scope *session.Scope, v Value, level int, buf []byte) valueOwner {
 	switch {
 	case v.typ == TypeString && v.size == 0: // some libraries create a key empty and then rename it
 		return valueOwner{kind: ownerpath.Anonymous}
 	case !scope.HasOwner():
 		return valueOwner{kind: ownerpath.Owned}
 	}
-	result := valueOwner{kind: ownerpath.Unreadable}
+
+	var result valueOwner
+	reads := make([]ownerpath.Result, 0, session.MaxOwnerPaths)
 	for _, path := range scope.Owners {
 		field, ok := s.ownerField(path, v)
 		if !ok {
@@ -134,16 +137,17 @@ func (s *seeds) readOwner(scope *session.Scope, v Value, buf []byte) valueOwner 
 		if v.typ == TypeHash {
 			result.work += ChangeWork
 		}
-		read := path.Read(buf, field.Value, maxOwnerWork-result.work)
+		read := path.Read(buf, field.Value, maxOwnerWork-result.work, level)
 		switch result.work += read.Work + sessionHashWork*int64(len(read.Owner)); {
 		case result.work > maxOwnerWork:
 			return valueOwner{kind: ownerpath.Unreadable, work: result.work}
 		case read.Kind == ownerpath.Owned:
 			return valueOwner{kind: ownerpath.Owned, owner: session.OwnerOf(read.Owner), work: result.work}
-		case read.Kind == ownerpath.Anonymous:
-			result.kind = ownerpath.Anonymous
 		}
+		reads = append(reads, read)
 	}
+
+	result.kind = ownerpath.Unowned(reads, level)
 	return result
 }
 
@@ -163,14 +167,14 @@ func (s *seeds) ownerField(path *ownerpath.Path, v Value) (field collection.Fiel
 
 // Classify reports whether the value of e would have an owner in the given scope.
 func (r *Reader) Classify(scope *session.Scope, e *Entry) ownerpath.Kind {
-	v := r.store.seeds.readOwner(scope, e.borrow(), nil)
+	v := r.store.seeds.readOwner(scope, e.borrow(), r.Level(), nil)
 	r.Spend(v.work)
 	return v.kind
 }
 
 // Classify is like Reader.Classify.
 func (f *Frozen) Classify(scope *session.Scope, rec *Record) ownerpath.Kind {
-	return f.seeds.readOwner(scope, rec.Value, nil).kind
+	return f.seeds.readOwner(scope, rec.Value, f.system.Level, nil).kind
 }
 
 // SessionStats returns the statistics of all policies, sorted by name.
@@ -347,10 +351,11 @@ func (s *Store) MaintenanceDue(now int64) bool {
 type SessionView struct {
 	tables sessionTables
 	seeds  seeds
+	level  int
 }
 
 // Sessions returns the state of the session policies as of the freeze.
-func (f *Frozen) Sessions() SessionView { return SessionView{f.sessions, f.seeds} }
+func (f *Frozen) Sessions() SessionView { return SessionView{f.sessions, f.seeds, f.system.Level} }
 
 // Tables returns one table for each policy, in the order of System.Policies. The caller must not
 // modify them.
@@ -359,7 +364,7 @@ func (v SessionView) Tables() []session.Table { return v.tables }
 // Session returns the session that rec holds under policy p, which must apply to the key. Neither
 // has to be part of the view. If the view does not contain the session, its Since is 0.
 func (v SessionView) Session(p *session.Policy, rec *Record) (s session.Session, ok bool) {
-	name, read := aliasBytes(rec.Key), v.seeds.readOwner(&p.Scope, rec.Value, nil)
+	name, read := aliasBytes(rec.Key), v.seeds.readOwner(&p.Scope, rec.Value, v.level, nil)
 	key := session.Key{ID: session.IDOf(name), Hash: v.seeds.hash(name)}
 	if t := v.tables.find(p); t != nil && t.Policy.SameOwners(&p.Scope) && read.kind != ownerpath.Anonymous {
 		if s, ok = t.Session(key); ok && (read.kind == ownerpath.Unreadable || read.owner == s.Owner) {

@@ -311,6 +311,10 @@ func dryRun(r *store.Reader, scope *session.Scope) resp.Value {
 }
 
 func frozenDryRun(f *store.Frozen, db int, args [][]byte) resp.Value {
+	if session.LevelOf(policyOptions(args[2:])) > max(f.System().Level, 1) {
+		return resp.Err(resp.ErrPolicyLevel)
+	}
+
 	scope, err := parseDryRun(args)
 	if err == nil {
 		err = checkPrefix(f.Caller(), sessionDryRunName, acl.Read, scope)

@@ -21,7 +21,7 @@ func TestWorkLimitBoundsCostlySessions(t *testing.T) {
 	for _, s := range costly.Sessions(4 * limit) {
 		p, value := mustParse(t, s.Path), []byte(s.Value)
 		var got ownerpath.Result
-		cost := testkit.Measure(func() { got = p.Read(nil, value, limit) })
+		cost := testkit.Measure(func() { got = p.Read(nil, value, limit, ownerpath.NewestLevel) })
 		if got.Kind != ownerpath.Unreadable || got.Work <= limit || got.Work > 2*limit+maxOvershoot || cost.Bytes > limit {
 			t.Errorf("%s: got %q for %d work and %d bytes", s.Name, outcome(got), got.Work, cost.Bytes)
 		}
@@ -36,7 +36,7 @@ func TestWorkCoversTime(t *testing.T) {
 		return func() (cost testkit.Cost, work int64) {
 			cost = testkit.Measure(func() {
 				for range times {
-					work += p.Read(nil, value, 4<<20).Work
+					work += p.Read(nil, value, 4<<20, ownerpath.NewestLevel).Work
 				}
 			})
 			return cost, work
@@ -82,7 +82,7 @@ func TestHugeCountsAreCheap(t *testing.T) {
 		"@gob/2000000000":  strings.TrimSuffix(encodeGob(t, []struct{}{{}}), "\x01\x00") + "\xfc" + huge + "\x00",
 		"@java/2000000000": javaArray + huge + "p",
 	} {
-		if got := mustParse(t, path).Read(nil, []byte(value), typicalLimit); got.Kind != ownerpath.Unreadable || got.Work > 1000 {
+		if got := mustParse(t, path).Read(nil, []byte(value), typicalLimit, ownerpath.NewestLevel); got.Kind != ownerpath.Unreadable || got.Work > 1000 {
 			t.Errorf("%s: got %+v", path, got)
 		}
 	}

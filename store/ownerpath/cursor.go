@@ -73,6 +73,8 @@ type cursor struct {
 	pos         int // at most len(data)
 	work, limit int64
 	failed      bool // the data is malformed or the limit is exceeded
+	strict      bool // the rules of strictLevel apply
+	selected    int  // number of member steps that have found their member
 }
 
 func (c *cursor) fail() token {

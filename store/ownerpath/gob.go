@@ -48,6 +48,7 @@ func findGob(c *cursor, steps []step) token {
 		if id == 0 {
 			return r.stop(t, steps, i)
 		}
+		r.selected++
 		t, f = r.open(id)
 	}
 	return t

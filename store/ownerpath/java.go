@@ -60,6 +60,7 @@ func findJava(c *cursor, steps []step) token {
 			}
 			return r.stop(v.token, steps, i)
 		}
+		r.selected++
 		v = r.open(typ)
 	}
 	return v.token

@@ -14,11 +14,20 @@ type jsonReader struct{ *cursor }
 func findJSON(c *cursor, steps []step) token {
 	r := jsonReader{c}
 	t := r.token()
+	var wrapper token // the first element of the array whose second element is t
 	for i := range steps {
-		if !r.seek(&t, &steps[i]) {
+		class, found := r.seek(&t, &steps[i])
+		if !found {
 			r.space()
-			return r.stop(t, steps, i)
+			return r.stop(r.typed(t, class, wrapper), steps, i)
 		}
+
+		wrapper = token{}
+		if t.kind == sequence && t.n == 1 {
+			wrapper = class
+		}
+
+		r.selected++
 		t = r.token()
 		if r.remaining() == 0 {
 			return r.fail() // a truncated number would name another owner
@@ -27,14 +36,38 @@ func findJSON(c *cursor, steps []step) token {
 	return t
 }
 
+// typed returns the container t as its deserializer sees it. JSON that names a class, either in a
+// type marker or as Jackson's ["class", {...}] does, is an instance of that class and not a map.
+func (r jsonReader) typed(t, marker, wrapper token) token {
+	if t.kind != mapping {
+		return t
+	}
+
+	class := marker
+	switch {
+	case marker.kind != invalid:
+		t.n-- // the marker is not one of the members
+	case isJavaClass(r.bytes(wrapper)):
+		class = wrapper
+	default:
+		return t
+	}
+
+	if !isCollectionClass(r.bytes(class)) {
+		t.kind = object
+	}
+	return t
+}
+
 // seek moves to the member s of the container whose opening bracket has just been read. It counts
-// the members that it passes in container.n.
-func (r jsonReader) seek(container *token, s *step) bool {
+// the members that it passes in container.n. Under the strict rules, it also returns the value that
+// may name a class, if it has passed one: an object's type marker, or an array's first element.
+func (r jsonReader) seek(container *token, s *step) (class token, found bool) {
 	closing := byte('}')
 	if container.kind == sequence {
 		closing = ']'
 	} else if container.kind != mapping {
-		return false
+		return class, false
 	}
 	var q search
 	for ; !r.failed; container.n++ {
@@ -53,9 +86,17 @@ func (r jsonReader) seek(container *token, s *step) bool {
 		if q.offer(r.cursor, key, r.matches(key, s)) && (container.kind == sequence || !r.mayRecurEscaped(s)) {
 			break
 		}
-		r.skip()
+		passed := r.skip()
+		if r.mayNameClass(key) {
+			class = passed
+		}
 	}
-	return q.resume(r.cursor)
+	return class, q.resume(r.cursor)
+}
+
+// mayNameClass reports whether the member with the given name or index may hold a class's name.
+func (r jsonReader) mayNameClass(key token) bool {
+	return r.strict && (key.kind == natural && key.n == 0 || isTypeMarker(r.bytes(key)))
 }
 
 func (r jsonReader) mayRecurEscaped(s *step) bool {
@@ -153,10 +194,12 @@ func jsonStringEnd(b []byte, i int) (end int, kind tokenKind) {
 	return len(b), invalid
 }
 
-// skip consumes one value. Inside a container, only strings and brackets matter.
-func (r jsonReader) skip() {
-	if t := r.token(); t.kind != mapping && t.kind != sequence {
-		return
+// skip consumes one value and returns its first token. Inside a container, only strings and
+// brackets matter.
+func (r jsonReader) skip() token {
+	t := r.token()
+	if t.kind != mapping && t.kind != sequence {
+		return t
 	}
 	window, i, depth := r.window(jsonByteWork), 0, 1
 	for ; i < len(window) && depth > 0; i++ {
@@ -170,10 +213,10 @@ func (r jsonReader) skip() {
 		}
 	}
 	if !r.spend(jsonByteWork*i) || depth > 0 {
-		r.fail()
-		return
+		return r.fail()
 	}
 	r.pos += i
+	return t
 }
 
 var jsonEscapes = [256]byte{

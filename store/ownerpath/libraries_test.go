@@ -15,8 +15,8 @@ const (
 	rails71Path = "@rails/@marshal/warden.user.user.key/0/0"
 )
 
-// libraries lists the sessions in testdata/sessions, all of which belong to user 42. The work is
-// pinned because replicas must agree on it.
+// libraries lists the sessions in testdata/sessions, all of which belong to user 42. The work at
+// level 1 is pinned because replicas must agree on it.
 var libraries = []struct {
 	name, path string
 	work       int64
@@ -57,10 +57,17 @@ func TestReadsLibrarySessionsWithoutAllocating(t *testing.T) {
 	buf := make([]byte, 256)
 	for _, l := range libraries {
 		p, value := mustParse(t, l.path), librarySession(t, l.name)
-		var got ownerpath.Result
-		allocs := testing.AllocsPerRun(10, func() { got = p.Read(buf, value, typicalLimit) })
-		if outcome(got) != "=42" || got.Work != l.work || allocs != 0 {
-			t.Errorf("%s: got %q for %d work and %v allocations, want =42 for %d and 0", l.name, outcome(got), got.Work, allocs, l.work)
+		for level := 1; level <= ownerpath.NewestLevel; level++ {
+			var got ownerpath.Result
+			allocs := testing.AllocsPerRun(10, func() { got = p.Read(buf, value, typicalLimit, level) })
+
+			// From level 2 on, an owner that is stored as a string is checked for being text.
+			const checkWork = 12
+			extra := got.Work - l.work
+			if outcome(got) != "=42" || extra != 0 && (level == 1 || extra != checkWork) || allocs != 0 {
+				t.Errorf("%s at level %d: got %q for %d work and %v allocations, want =42 for %d and 0",
+					l.name, level, outcome(got), got.Work, allocs, l.work)
+			}
 		}
 	}
 }

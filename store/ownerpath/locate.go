@@ -17,7 +17,7 @@ const (
 
 // Found is the outcome of Locate.
 type Found struct {
-	Paths   []*Path // Read returns the owner for each of them
+	Paths   []*Path // Read returns the owner for each of them at NewestLevel
 	Decoded bool    // the value has members in a known format
 	Partial bool    // a limit ended the search early
 	Work    int64   // as in Result
@@ -28,10 +28,13 @@ type Found struct {
 // members first, and stops once its work exceeds limit. It is meant for tools and not for apply.
 func Locate(field, value []byte, owner string, limit int64) Found {
 	s := locator{value: value, owner: owner, limit: limit}
-	if field == nil {
-		s.open(&place{}, value)
-	} else {
+	switch {
+	case field != nil:
 		s.text(&place{part: string(field), depth: 1}, value)
+	case string(value) == owner:
+		s.text(&place{part: formatNames[formatText], isFormat: true, depth: 1}, value)
+	default:
+		s.open(&place{}, value)
 	}
 	for i := 0; i < len(s.queue) && !s.exhausted(); i++ {
 		s.expand(s.queue[i])
@@ -40,7 +43,7 @@ func Locate(field, value []byte, owner string, limit int64) Found {
 	return s.Found
 }
 
-// A locator has no decoders of its own. It calls Read for one layer at a time, and learns the
+// A locator has no decoders of its own. It follows one layer at a time, and learns the
 // members of a container from a step that records the keys that it is compared with.
 type locator struct {
 	Found
@@ -67,8 +70,9 @@ func (s *locator) exhausted() bool { return s.Work > s.limit || len(s.Paths) == 
 
 // read applies one layer to data. The owner in the result is valid until the next call.
 func (s *locator) read(l layer, data []byte) Result {
-	p := Path{layers: []layer{l}}
-	r := p.Read(s.buf, data, s.limit-s.Work)
+	// The strict rules would withhold the strings that contain another format.
+	c := newCursor(data, s.limit-s.Work)
+	r := c.follow(s.buf, []layer{l})
 	if s.Work += r.Work; r.Kind == Owned {
 		s.buf = r.Owner
 	}
@@ -78,9 +82,11 @@ func (s *locator) read(l layer, data []byte) Result {
 // open tries every format on the string at parent.
 func (s *locator) open(parent *place, data []byte) {
 	for i, name := range formatNames {
-		if f := format(i); f != formatMsgpack || s.isMsgpack(data) {
-			s.visit(place{parent: parent, part: name, isFormat: true, depth: parent.depth + 1, data: data, layer: layer{format: f}})
+		f := format(i)
+		if f == formatText || f == formatMsgpack && !s.isMsgpack(data) {
+			continue
 		}
+		s.visit(place{parent: parent, part: name, isFormat: true, depth: parent.depth + 1, data: data, layer: layer{format: f}})
 	}
 }
 
@@ -140,7 +146,7 @@ func (s *locator) text(p *place, text []byte) {
 		if err != nil {
 			continue
 		}
-		r := path.Read(nil, s.value, s.limit)
+		r := path.Read(nil, s.value, s.limit, NewestLevel)
 		if s.Work += r.Work; string(r.Owner) == s.owner {
 			s.Paths = append(s.Paths, path)
 			return

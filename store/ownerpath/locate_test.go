@@ -31,7 +31,9 @@ func TestLocateFindsPathsOfLibraries(t *testing.T) {
 
 func TestLocateListsEveryPath(t *testing.T) {
 	for _, c := range []struct{ value, want string }{
-		{`42`, "@json"},
+		{`42`, "@text"},
+		{`"42"`, "@json"},
+		{`{"u":"\"42\""}`, "@json/u/@json"},
 		{`{"a":"42","b":[7,42],"c":"*","d":"421"}`, "@json/a @json/b/1"},
 		{`{"@a/\u007e":{"b":"{\"c\":42}"}}`, "@json/~2a~1~0/b/@json/c"},
 		{`{"u":42,"u":7}`, ""},
@@ -86,7 +88,7 @@ func FuzzLocate(f *testing.F) {
 	f.Fuzz(func(t *testing.T, value []byte) {
 		paths, _ := locate(nil, value, 1<<20)
 		for _, path := range paths {
-			if got := read(t, path, string(value)); got != "=42" {
+			if got := readAt(t, ownerpath.NewestLevel, path, string(value)); got != "=42" {
 				t.Errorf("%q leads to %q", path, got)
 			}
 		}

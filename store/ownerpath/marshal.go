@@ -29,6 +29,7 @@ func findMarshal(c *cursor, steps []step) token {
 		if !r.seek(t, &steps[i]) {
 			return r.missing(t, &steps[i])
 		}
+		r.selected++
 		t = r.open()
 	}
 	return t

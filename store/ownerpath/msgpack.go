@@ -13,6 +13,7 @@ func findMsgpack(c *cursor, steps []step) token {
 		if !r.seek(t, &steps[i]) {
 			return r.stop(t, steps, i)
 		}
+		r.selected++
 		t = r.token()
 	}
 	return t

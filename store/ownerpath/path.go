@@ -29,11 +29,12 @@ const (
 	formatZlib
 	formatGzip
 	formatRails
+	formatText
 )
 
 var formatNames = []string{
 	"@json", "@php", "@phpsession", "@pickle", "@msgpack", "@marshal", "@gob", "@java", "@zlib", "@gzip",
-	"@rails",
+	"@rails", "@text",
 }
 
 // wrapper reports whether f yields a string instead of members.
@@ -44,6 +45,7 @@ type Path struct {
 	text   string
 	field  []byte // nil if the first step is a format
 	layers []layer
+	names  []string // the field and the member steps
 }
 
 // A layer is a format step and the member steps that follow it.
@@ -56,6 +58,8 @@ type layer struct {
 type step struct {
 	name   string
 	number token // the name as an integer, or invalid if the name is not in canonical decimal form
+	// inPrincipal is set if an earlier step has selected a record that describes a user.
+	inPrincipal bool
 	// offered is set only by Locate. Such a step matches nothing and collects the members' names.
 	offered *[]string
 }
@@ -81,6 +85,9 @@ func Parse(text string) (*Path, error) {
 }
 
 func (p *Path) add(part string) error {
+	if p.endsInText() {
+		return errors.New("@text must be the last step, because the whole string is the owner")
+	}
 	if strings.HasPrefix(part, "@") {
 		i := slices.Index(formatNames, part)
 		if i < 0 {
@@ -98,13 +105,27 @@ func (p *Path) add(part string) error {
 		if last.format.wrapper() {
 			return fmt.Errorf("member %q follows %s; add the format of its contents, such as @json", name, formatNames[last.format])
 		}
-		last.steps = append(last.steps, step{name: name, number: parseNumber(name)})
+		inPrincipal := slices.ContainsFunc(p.names, namesPrincipal)
+		last.steps = append(last.steps, step{name: name, number: parseNumber(name), inPrincipal: inPrincipal})
 	case p.field == nil:
 		p.field = slices.Clip([]byte(name))
 	default:
 		return fmt.Errorf("member %q follows hash field %q without a format; add one, such as @json, at the start of the path or after the field", name, p.field)
 	}
+	p.names = append(p.names, name)
 	return nil
+}
+
+func (p *Path) endsInText() bool {
+	return len(p.layers) > 0 && p.layers[len(p.layers)-1].format == formatText
+}
+
+// Level returns the lowest apply level at which all nodes can parse p.
+func (p *Path) Level() int {
+	if p.endsInText() {
+		return strictLevel
+	}
+	return 1
 }
 
 var nameEscapes = strings.NewReplacer("~0", "~", "~1", "/", "~2", "@")

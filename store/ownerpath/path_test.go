@@ -38,6 +38,8 @@ func TestParseExplainsErrors(t *testing.T) {
 		"passport/user":                    `member "user" follows hash field "passport" without a format`,
 		"@zlib/a":                          `member "a" follows @zlib`,
 		"@rails/a":                         `member "a" follows @rails`,
+		"@text/a":                          "@text must be the last step",
+		"@text/@json":                      "@text must be the last step",
 		"@json/a~":                         "invalid escape",
 		"@json/~~0":                        "invalid escape",
 		strings.Repeat("a", 513):           "longer than 512 bytes",

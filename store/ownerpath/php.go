@@ -16,6 +16,7 @@ func findPHP(c *cursor, steps []step, session bool) token {
 		if !r.seekVariable(&steps[0]) {
 			return token{kind: null}
 		}
+		r.selected++
 		steps = steps[1:]
 	}
 	t := r.open()
@@ -29,6 +30,7 @@ func findPHP(c *cursor, steps []step, session bool) token {
 			}
 			return r.stop(t, steps, i)
 		}
+		r.selected++
 		t = r.open()
 	}
 	return t

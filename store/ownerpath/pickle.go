@@ -34,6 +34,7 @@ func findPickle(c *cursor, steps []step) token {
 		if !m.resume(c) {
 			return r.missing(m.container, &steps[i])
 		}
+		r.selected++
 		value = uint32(m.found)
 	}
 	return r.token(value)
@@ -122,6 +123,7 @@ type pickleSearch struct {
 // were added to it, because its contents may otherwise be in the arguments of its constructor.
 func (r *pickleReader) member(container uint32, s *step) (m pickleSearch) {
 	m.container = r.token(container)
+	pairs := 0
 	for log := r.log.items; len(log) > 0 && r.spend(markWork); {
 		target, role, values := log[0], pickleRole(log[1]), log[3:3+log[2]]
 		log = log[3+len(values):]
@@ -131,6 +133,7 @@ func (r *pickleReader) member(container uint32, s *step) (m pickleSearch) {
 			m.state = values[0]
 		case role == rolePairs:
 			m.container.kind = mapping
+			pairs += len(values) / 2
 			for ; len(values) >= 2 && !r.failed; values = values[2:] {
 				key := r.token(values[0])
 				r.pos = int(min(values[1], uint32(len(r.data))))
@@ -142,6 +145,10 @@ func (r *pickleReader) member(container uint32, s *step) (m pickleSearch) {
 			}
 			m.container = token{kind: sequence, n: m.container.n + uint64(len(values))}
 		}
+	}
+
+	if m.container.kind == mapping {
+		m.container.n = uint64(pairs)
 	}
 	return m
 }

@@ -23,16 +23,32 @@ type Result struct {
 	Kind  Kind
 	Owner []byte // nil unless Kind is Owned
 	Work  int64  // nominal nanoseconds, and at least the number of bytes allocated
+
+	selected int      // see cursor.selected
+	trail    []string // the field and the members that the path has found; see Unowned
 }
 
 // Read extracts the owner from value, which is the value of the hash field if the path has one.
 // The owner is appended to buf[:0]; buf must not overlap value. As soon as the work exceeds limit,
 // Read returns Unreadable with Work > limit. The result, including Work, depends only on the path,
-// value and limit.
-func (p *Path) Read(buf, value []byte, limit int64) Result {
+// value, limit and level, which is the cluster's apply level.
+func (p *Path) Read(buf, value []byte, limit int64, level int) Result {
+	c := newCursor(value, limit)
+	c.strict = level >= strictLevel
+	if p.field != nil && len(value) > 0 {
+		c.selected = 1
+	}
+
+	r := c.follow(buf, p.layers)
+	r.trail = p.names[:r.selected]
+	return r
+}
+
+// newCursor returns a cursor at the start of value, and charges for the call of Read.
+func newCursor(value []byte, limit int64) cursor {
 	c := cursor{data: value, limit: limit, failed: len(value) >= math.MaxInt32} // offsets have 32 bits
 	c.spend(readWork)
-	return c.follow(buf, p.layers)
+	return c
 }
 
 // follow applies layers to all of c.data.
@@ -98,6 +114,8 @@ func (c *cursor) find(l layer) token {
 		return findGob(c, l.steps)
 	case formatJava:
 		return findJava(c, l.steps)
+	case formatText:
+		return c.take(text, c.remaining())
 	default:
 		return c.fail()
 	}
@@ -134,11 +152,19 @@ func (c *cursor) result(buf []byte, t token) Result {
 	default:
 		c.fail()
 	}
+
+	if c.strict && t.kind == text && len(owner) > 0 {
+		affordable := c.spend(nameByteWork * len(owner))
+		if affordable && !isName(owner) {
+			c.fail()
+		}
+	}
+
 	switch {
 	case !c.spend(2 * len(owner)):
-		return Result{Kind: Unreadable, Work: c.work}
+		return Result{Kind: Unreadable, Work: c.work, selected: c.selected}
 	case len(owner) == 0:
-		return Result{Kind: Anonymous, Work: c.work}
+		return Result{Kind: Anonymous, Work: c.work, selected: c.selected}
 	}
 	return Result{Kind: Owned, Owner: append(buf[:0], owner...), Work: c.work}
 }

@@ -22,9 +22,20 @@ func outcome(r ownerpath.Result) string {
 	return [...]string{anonymous, "=", unreadable}[r.Kind] + string(r.Owner)
 }
 
+// read returns the outcome at level 1, which shows what the decoders find even if it is not text.
+// It checks that the newest level agrees, or else takes the value for unreadable.
 func read(tb testing.TB, path, value string) string {
 	tb.Helper()
-	return outcome(mustParse(tb, path).Read(nil, []byte(value), typicalLimit))
+	first, newest := readAt(tb, 1, path, value), readAt(tb, ownerpath.NewestLevel, path, value)
+	if newest != first && newest != unreadable {
+		tb.Errorf("%s in %.2000q: got %q at level 1, but %q at the newest level", path, value, first, newest)
+	}
+	return first
+}
+
+func readAt(tb testing.TB, level int, path, value string) string {
+	tb.Helper()
+	return outcome(mustParse(tb, path).Read(nil, []byte(value), typicalLimit, level))
 }
 
 var examples = []struct{ path, value, want string }{
@@ -171,9 +182,16 @@ func TestReadClassifiesValues(t *testing.T) {
 }
 
 // Read leaves the value alone, and its result depends neither on the buffer nor on a limit that is
-// high enough. Any lower limit is reported as exceeded.
+// high enough. Any lower limit is reported as exceeded. The newest level differs from level 1 only
+// in that more values are unreadable.
 func FuzzRead(f *testing.F) {
 	for _, e := range examples {
+		f.Add(e.path, e.value, uint16(100))
+	}
+	for _, e := range doubtful {
+		f.Add(e.path, e.value, uint16(100))
+	}
+	for _, e := range certain {
 		f.Add(e.path, e.value, uint16(100))
 	}
 	for _, l := range libraries {
@@ -191,7 +209,7 @@ func FuzzRead(f *testing.F) {
 		}
 		const highLimit = 1 << 20 // some values cost any amount of work
 		value := []byte(text)
-		first := p.Read(nil, value, highLimit)
+		first := p.Read(nil, value, highLimit, ownerpath.NewestLevel)
 		want := outcome(first)
 		if (len(first.Owner) > 0) != (first.Kind == ownerpath.Owned) {
 			t.Fatalf("invalid result %+v", first)
@@ -202,11 +220,14 @@ func FuzzRead(f *testing.F) {
 		if first.Work > highLimit {
 			return
 		}
-		if got := p.Read([]byte("old"), value, first.Work); outcome(got) != want || got.Work != first.Work {
+		if old := p.Read(nil, value, highLimit, 1); want != unreadable && outcome(old) != want || old.Work > first.Work {
+			t.Fatalf("level 1: got %q for %d, want %q for at most %d", outcome(old), old.Work, want, first.Work)
+		}
+		if got := p.Read([]byte("old"), value, first.Work, ownerpath.NewestLevel); outcome(got) != want || got.Work != first.Work {
 			t.Fatalf("second read: got %q for %d, want %q for %d", outcome(got), got.Work, want, first.Work)
 		}
 		low := int64(limit) % first.Work
-		if got := p.Read(nil, value, low); got.Kind != ownerpath.Unreadable || got.Work <= low || got.Work > 2*low+maxOvershoot+2*int64(len(value)) {
+		if got := p.Read(nil, value, low, ownerpath.NewestLevel); got.Kind != ownerpath.Unreadable || got.Work <= low || got.Work > 2*low+maxOvershoot+2*int64(len(value)) {
 			t.Fatalf("limit %d: got %+v", low, got)
 		}
 	})

@@ -41,10 +41,13 @@ func (c *cursor) mayContain(b []byte, s *step) bool {
 
 // missing returns the result of a step that selects nothing in t. Only a map or a list can lack a
 // member. Anything else, including an object without the field, is not what the path was written
-// for, and may keep its owner elsewhere.
+// for, and may keep its owner elsewhere. So may a record that describes a user, unless it is empty.
 func (c *cursor) missing(t token, s *step) token {
 	if s.offered != nil {
 		c.recordIndexes(t, s.offered)
+	}
+	if c.strict && s.inPrincipal && t.children() > 0 {
+		return c.fail()
 	}
 	if t.empty() || t.kind == mapping || t.kind == sequence && (t.n == 0 || s.number.kind == natural) {
 		return token{kind: null}

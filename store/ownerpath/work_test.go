@@ -46,6 +46,7 @@ var paddings = []padding{
 	{"json-spaces", "@json/0", `[`, ` `, "", "", `5]`},
 	{"json-number", "@json/1", `[`, `1`, "", "", `.5,5]`},
 	{"json-nested", "@json/@json/1", `"[\"`, `\u00e9`, "", "", `\",5]"`},
+	{"json-markers", "@json/u", "{", `"@c":"a",`, "", "", `"u":5}`},
 	{"php-deep", "@phpsession/u", "a|", "a:1:{i:0;", "N;", "}", "u|i:5;"},
 	{"php-objects", "@phpsession/u", "a|", `O:1:"A":1:{s:1:"a";`, "N;", "}", "u|i:5;"},
 	{"php-reference", "@phpsession/u", "a|N;", "b|R:1;", "", "", "c|i:5;u|R:2;"},
@@ -96,7 +97,7 @@ func TestWorkLimitBoundsHugeValues(t *testing.T) {
 		p, value := mustParse(t, e.path), e.value(32<<20)
 		for _, limit := range limits {
 			var got ownerpath.Result
-			cost := testkit.Measure(func() { got = p.Read(nil, value, limit) })
+			cost := testkit.Measure(func() { got = p.Read(nil, value, limit, ownerpath.NewestLevel) })
 			want := "=5"
 			if got.Work > limit || limit < int64(len(value)) {
 				want = unreadable
@@ -122,7 +123,7 @@ func benchmarkRead(b *testing.B, path string, value []byte) {
 	var work int64
 	cost := testkit.Measure(func() {
 		for b.Loop() {
-			work += p.Read(buf, value, typicalLimit).Work
+			work += p.Read(buf, value, typicalLimit, ownerpath.NewestLevel).Work
 		}
 	})
 	b.ReportMetric(float64(cost.CPU)/float64(b.N), "cpu-ns/op")

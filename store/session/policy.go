@@ -131,12 +131,18 @@ const MaxOptions = 2 * (6 + MaxOwnerPaths)
 // LevelOf returns the lowest apply level at which all nodes can parse the given options. It takes
 // the options rather than a Policy because release 0.1.0 rejects even TOUCHAFTER 0.
 func LevelOf(options []string) int {
+	level := 1
 	for pair := range slices.Chunk(options, 2) {
-		if strings.EqualFold(pair[0], optTouchAfter) {
-			return 2
+		switch {
+		case strings.EqualFold(pair[0], optTouchAfter):
+			level = max(level, 2)
+		case strings.EqualFold(pair[0], optOwner) && len(pair) == 2:
+			if path, err := ownerpath.Parse(pair[1]); err == nil {
+				level = max(level, path.Level())
+			}
 		}
 	}
-	return 1
+	return level
 }
 
 // ParsePolicy parses a policy's name and its options as they appear in SESSION POLICY SET. The

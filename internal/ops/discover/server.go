@@ -113,7 +113,7 @@ func (e entry) read(path *ownerpath.Path) ownerpath.Result {
 	}
 	for field, value := range e.strings() {
 		if slices.Equal(field, name) {
-			return path.Read(nil, value, keyWork)
+			return path.Read(nil, value, keyWork, ownerpath.NewestLevel)
 		}
 	}
 	return ownerpath.Result{Kind: ownerpath.Anonymous}

@@ -4,7 +4,7 @@ package resp
 const (
 	ErrNoPolicy           = Error("ERR no such session policy")
 	ErrPolicyWithoutOwner = Error("ERR the session policy has no OWNER, so its sessions cannot be listed or revoked")
-	ErrPolicyLevel        = Error("TRYAGAIN Not executed: TOUCHAFTER requires apply level 2; finish upgrading all nodes")
+	ErrPolicyLevel        = Error("TRYAGAIN Not executed: a policy with TOUCHAFTER or @text requires apply level 2; finish upgrading all nodes")
 	ErrPolicyIndexing     = Error("TRYAGAIN Not executed: the session policy is still indexing existing keys")
 	ErrSessionPrefix      = Error("NOPERM No permissions to access all keys with the policy's prefix")
 	ErrSessionOwner       = Error("ERR an owner must not be empty")
