@@ -119,7 +119,7 @@ func TestDiscoverRecordedSessions(t *testing.T) {
 		idLength     int
 		want         string
 	}{
-		{"express", "sess:", 32, "OWNER @json/passport/user TOMBSTONE 3600"},
+		{"express", "sess:", 32, "OWNER @json/passport/user TOMBSTONE 86400"},
 		{"php", "PHPREDIS_SESSION:", 26, "OWNER @phpsession/uid TOMBSTONE 86400"},
 		{"laravel", "laravel:", 40, "IDLENGTH 40 OWNER @php/@php/login_web_59ba36addc2b2f9401580f014c7f58ea4e30989d TOMBSTONE 86400"},
 		{"symfony", "sf_s", 26, "OWNER @phpsession/_sf2_attributes/_security_main/@php/2/0/username TOMBSTONE 86400"},
@@ -161,7 +161,7 @@ func TestDiscoverSearchesEveryKey(t *testing.T) {
 	if after := changes(); after != before || after == "" {
 		t.Errorf("the number of changes went from %q to %q", before, after)
 	}
-	output := k.expect("PREFIX sess: OWNER @json/passport/user TOMBSTONE 3600", "PREFIX login: OWNER data/@json/uid TOMBSTONE 86400")
+	output := k.expect("PREFIX sess: OWNER @json/passport/user TOMBSTONE 86400", "PREFIX login: OWNER data/@json/uid TOMBSTONE 86400")
 	wantText(t, output, "keys 3001, owned 1, anonymous 3000", "SELECT 3\n", "search completely: 1.")
 	if _, got := k.discover(exitOK, "--db", "3", "--prefix", "log"); len(got) != 1 || !strings.HasPrefix(got[0], "PREFIX log OWNER") {
 		t.Errorf("with --db and --prefix: got %q", got)

@@ -22,7 +22,7 @@ func TestOAuth2ProxyPolicy(t *testing.T) {
 	needFull(t, oauth2Proxy)
 	t.Parallel()
 	f := newFixture(t, nil)
-	s := &site{application: f.startOAuth2Proxy(t), cluster: f.Cluster, policy: documentedPolicy(t, policyGuide, oauth2Proxy)}
+	s := &site{application: f.startOAuth2Proxy(t), cluster: f.Cluster, policy: documentedPolicy(t, policyReference, oauth2Proxy)}
 	s.setPolicy(t, "MAXAGE", strconv.Itoa(maxAge))
 	b := s.browser(owner)
 	b.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }

@@ -79,14 +79,14 @@ func (f *policyFixture) runCommon(t *testing.T) {
 	t.Run("BusySessionEndsAtMaxAge", f.busySessionEndsAtMaxAge)
 }
 
-// Every policy in the guide and the README is one that a test runs.
+// Every policy in the guides, the reference and the README is one that a test runs.
 func TestDocumentedPoliciesAreTested(t *testing.T) {
-	text := harness.ReadRepoFile(t, policyGuide) + harness.ReadRepoFile(t, "README.md")
+	text := harness.ReadRepoFile(t, policyGuide) + harness.ReadRepoFile(t, policyReference) + harness.ReadRepoFile(t, "README.md")
 	text = strings.Replace(text, sampleDiscovery(t), "", 1)
 	tested := slices.Concat(policyLibraries, springPolicyLibraries, fullPolicyLibraries, []sessions.Library{{Name: oauth2Proxy}})
 	for _, line := range regexp.MustCompile(`(?m)^ *SESSION POLICY SET .*`).FindAllString(text, -1) {
 		if !slices.ContainsFunc(tested, func(l sessions.Library) bool {
-			return slices.Equal(splitCommand(line), documentedPolicy(t, policyGuide, l.Name))
+			return slices.Equal(splitCommand(line), documentedPolicy(t, policyReference, l.Name))
 		}) {
 			t.Errorf("no test uses %s", line)
 		}

@@ -15,9 +15,12 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-const policyGuide = "docs/guides/session-policies.md"
+const (
+	policyGuide     = "docs/guides/session-policies.md"
+	policyReference = "docs/reference/session-policies.md"
+)
 
-// policyLibraries lists the application for each policy in the guide, by the policy's name.
+// policyLibraries lists the application for each policy in the reference, by the policy's name.
 var policyLibraries = []sessions.Library{
 	{Name: "web", Program: "demo/app.js"},
 	{Name: "php", Program: "php/phpredis.php"},
@@ -61,7 +64,7 @@ type site struct {
 	*application
 
 	cluster *testkit.Cluster
-	policy  []string           // the SESSION POLICY SET command in the guide
+	policy  []string           // the SESSION POLICY SET command in the reference
 	slow    *application       // the instance that serves held requests
 	held    chan chan struct{} // for each call to the backend, a channel to close to let it return
 }
@@ -102,7 +105,7 @@ func (s *fixture) startSite(t *testing.T, l sessions.Library, database int, envi
 	if strings.HasSuffix(l.Program, ".php") {
 		slow = start() // PHP's built-in server handles one request at a time
 	}
-	return &site{application: a, cluster: s.Cluster, policy: documentedPolicy(t, policyGuide, l.Name), slow: slow, held: held}
+	return &site{application: a, cluster: s.Cluster, policy: documentedPolicy(t, policyReference, l.Name), slow: slow, held: held}
 }
 
 // documentedPolicy returns the command with which a guide sets the named policy.

@@ -39,7 +39,7 @@ users:
 
 # Session policies by name; see docs/guides/session-policies.md.
 sessionPolicies: {}
-#  web: "PREFIX sess: OWNER @json/passport/user TOMBSTONE 3600 MAXAGE 43200"
+#  web: "PREFIX sess: OWNER @json/passport/user TOMBSTONE 86400 MAXAGE 43200"
 
 tls:
   # Name of a Secret with the keys tls.crt, tls.key and ca.crt, as issued by cert-manager. Setting

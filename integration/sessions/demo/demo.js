@@ -8,7 +8,7 @@ const { once } = require('node:events');
 const http = require('node:http');
 const { app, redis } = require('./app');
 
-const POLICY = 'SESSION POLICY SET web PREFIX sess: OWNER @json/passport/user TOMBSTONE 3600 MAXAGE 43200';
+const POLICY = 'SESSION POLICY SET web PREFIX sess: OWNER @json/passport/user TOMBSTONE 86400 MAXAGE 43200';
 
 const site = http.createServer(app);
 const backend = http.createServer();

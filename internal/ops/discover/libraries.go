@@ -6,13 +6,11 @@ import (
 	"strings"
 )
 
-// Values of TOMBSTONE, which must exceed the duration of any request.
-const (
-	boundedRequests   = 3600  // the stack's default request timeout is much shorter
-	unboundedRequests = 86400 // the stack has no default timeout, or is unknown
-)
+// unboundedRequests is the recommended TOMBSTONE, which must exceed the duration of any request.
+// Hardly any web server limits that duration by default.
+const unboundedRequests = 86400
 
-// A library is what docs/guides/session-policies.md says about the sessions with a certain path.
+// A library is what docs/reference/session-policies.md says about the sessions with a certain path.
 type library struct {
 	name      string
 	pattern   *regexp.Regexp // matches the prefix, "|" and the path
@@ -23,7 +21,7 @@ type library struct {
 var unknownLibrary = &library{tombstone: unboundedRequests}
 
 var libraries = []*library{
-	{"Express with Passport", regexp.MustCompile(`\|@json/passport/user(/|$)`), boundedRequests, 0},
+	{"Express with Passport", regexp.MustCompile(`\|@json/passport/user(/|$)`), unboundedRequests, 0},
 	{"Laravel", regexp.MustCompile(`\|@php/@(php|json)/login_\w+_[0-9a-f]{40}$`), unboundedRequests, 40},
 	{"Symfony", regexp.MustCompile(`\|@phpsession/_sf2_attributes/_security_\w+/@php/`), unboundedRequests, 0},
 	{"Django", regexp.MustCompile(`\|@\w+/_auth_user_id$`), unboundedRequests, 0},
