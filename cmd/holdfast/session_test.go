@@ -24,13 +24,14 @@ type keyspace struct {
 	t       *testing.T
 	addr    string
 	client  *testkit.Client
+	owner   string   // the test user
 	secrets []string // must not be printed
 }
 
 func newKeyspace(t *testing.T) *keyspace {
 	t.Helper()
 	addr := holdfasttest.Start(t).Addr()
-	return &keyspace{t: t, addr: addr, client: testkit.MustDial(t, addr)}
+	return &keyspace{t: t, addr: addr, owner: "42", client: testkit.MustDial(t, addr)}
 }
 
 func (k *keyspace) do(args ...string) testkit.Reply {
@@ -59,11 +60,11 @@ func (k *keyspace) add(prefix string, values ...string) {
 	k.do(command...)
 }
 
-// discover searches for user 42 and returns the output, and the options of each printed policy. It
+// discover searches for the test user and returns the output, and the options of each printed policy. It
 // checks that the output is safe, and that the server accepts the commands as they are printed.
 func (k *keyspace) discover(code int, flags ...string) (output string, policies []string) {
 	k.t.Helper()
-	o := runProgram(k.t, nil, nil, append([]string{"session", "discover", "--owner", "42", "--server", k.addr}, flags...)...)
+	o := runProgram(k.t, nil, nil, append([]string{"session", "discover", "--owner", k.owner, "--server", k.addr}, flags...)...)
 	if o.code != code || o.stderr != "" || strings.ContainsFunc(o.stdout, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }) {
 		k.t.Fatalf("got %+v, want exit code %d and plain text", o, code)
 	}
@@ -136,7 +137,11 @@ func TestDiscoverRecordedSessions(t *testing.T) {
 		if want := "PREFIX " + cmp.Or(c.prefix, `""`) + " " + c.want; policies[0] != want {
 			t.Errorf("%s: want %s first, got:\n%s", c.name, want, output)
 		}
-		wantText(t, output, fmt.Sprintf("SELECT %d\n", db), "keys 1, owned 1, anonymous 0, unreadable 0", "otherwise, use TOMBSTONE 0", "Add TOUCHAFTER 60")
+		wantText(t, output, fmt.Sprintf("SELECT %d\n", db), "keys 1, owned 1, anonymous 0, unreadable 0", "use TOMBSTONE 0", "Add TOUCHAFTER 60",
+			"holdfast session revoke --owner USER", "BLOCK 3600")
+		if warned := strings.Contains(output, "compare the session cookie"); len(policies) == 1 && warned != (c.name == "php" || c.name == "scs") {
+			t.Errorf("%s: the warning about lockouts must appear only if the application decides:\n%s", c.name, output)
+		}
 		k.do("FLUSHDB")
 	}
 	const field = "sessionAttr:SPRING_SECURITY_CONTEXT"
@@ -217,8 +222,8 @@ func TestDiscoverExplainsFailure(t *testing.T) {
 	}
 }
 
-// Sessions in different encodings get one policy. Different members do not, because one of them
-// could hide the other.
+// Sessions in different encodings or with different layouts get one policy, but keys whose IDs have
+// another length do not join it.
 func TestDiscoverMergesPaths(t *testing.T) {
 	k := newKeyspace(t)
 	var compressed bytes.Buffer
@@ -227,8 +232,87 @@ func TestDiscoverMergesPaths(t *testing.T) {
 	_ = w.Close()
 	k.add("sess:", `{"uid":42}`, `{"account":{"id":42}}`, compressed.String())
 	k.add("sess:order-", `{"user":42}`)
-	k.expect("PREFIX sess: OWNER @json/uid OWNER @gzip/@json/uid TOMBSTONE 86400",
-		"PREFIX sess: OWNER @json/user TOMBSTONE 86400", "PREFIX sess: OWNER @json/account/id TOMBSTONE 86400")
+	output := k.expect("PREFIX sess: OWNER @json/uid OWNER @json/account/id OWNER @gzip/@json/uid TOMBSTONE 86400",
+		"PREFIX sess: OWNER @json/user TOMBSTONE 86400")
+	wantText(t, output, "keys 4, owned 3,", "Check that a login sets each", "only at another path: 1.")
+}
+
+// A form login and an OIDC login get one policy, which ends both sessions.
+func TestDiscoverCombinesLoginMethods(t *testing.T) {
+	const prefix, field = "spring:session:sessions:", "sessionAttr:SPRING_SECURITY_CONTEXT"
+	k := newKeyspace(t)
+	for _, principal := range []string{
+		`{"@class":"o.s.User","username":"42"}`,
+		`{"@class":"o.s.DefaultOidcUser","idToken":{"claims":{"sub":"42"}},"userInfo":{"claims":{"sub":"42"}}}`,
+	} {
+		k.do("HSET", prefix+k.secret(36), field, `{"@class":"o.s.Context","authentication":{"principal":`+principal+`}}`)
+	}
+
+	output, policies := k.discover(exitOK)
+	wantText(t, output, "Spring Security", "keys 2, owned 2,", "Check that a login sets each")
+
+	k.do(strings.Fields("SESSION POLICY SET web " + policies[0])...)
+	k.do("SESSION", "REVOKE", "web", "42")
+	if left := k.do("DBSIZE").Int(); left != 0 {
+		t.Errorf("%d sessions survived the policy %s", left, policies[0])
+	}
+}
+
+// A path stays out of the login's policy if a visitor may control it, or if it names somebody else
+// in any session.
+func TestDiscoverKeepsDoubtfulPathsApart(t *testing.T) {
+	k := newKeyspace(t)
+	k.add("sess:", `{"passport":{"user":42}}`, `{"passport":{"user":7},"viewedUser":8}`,
+		`{"viewedUser":42}`, `{"loginHint":"42"}`, `{"page":42}`)
+
+	output, policies := k.discover(exitOK)
+	if len(policies) != 4 || policies[0] != "PREFIX sess: OWNER @json/passport/user TOMBSTONE 86400" {
+		t.Errorf("want four separate policies, got:\n%s", output)
+	}
+	wantText(t, output, "only at another path: 3.")
+}
+
+func TestDiscoverFindsBareOwner(t *testing.T) {
+	k := newKeyspace(t)
+	k.owner = "0b9f6c1e-5f0e-4c1d-9a77-0b6e3c2d1a91"
+	k.secrets = []string{k.owner}
+	k.add("fastapi_users_token:", k.owner, "7d444840-9dc0-11d1-b245-5ffdce74fad2")
+	wantText(t, k.expect("PREFIX fastapi_users_token: OWNER @text TOMBSTONE 86400"), "keys 2, owned 2,")
+}
+
+func TestDiscoverReportsOwnerInUnknownFormat(t *testing.T) {
+	k := newKeyspace(t)
+	k.owner = "alice"
+	k.do("HSET", "redisson:tomcat_session:"+k.secret(32), "user", "\x03alic\xe5")
+	output, _ := k.discover(exitFailed)
+	wantText(t, output, `no path can read them: 1 (database 0, prefix "redisson:tomcat_session:")`, "Kryo")
+
+	// The warning matters most if another session of the user is readable.
+	k.owner = "0b9f6c1e-5f0e-4c1d-9a77-0b6e3c2d1a91"
+	k.add("sess:", `{"uid":"`+k.owner+`"}`, `{"uid":"other"}`,
+		"\x81\xa3uid\xc4\x10\x0b\x9f\x6c\x1e\x5f\x0e\x4c\x1d\x9a\x77\x0b\x6e\x3c\x2d\x1a\x91")
+	output, _ = k.discover(exitOK)
+	wantText(t, output, `no path can read them: 1 (database 0, prefix "sess:")`)
+}
+
+// A library that writes to ended sessions gets a warning and no tombstones. Other applications in
+// the same database are not affected.
+func TestDiscoverWarnsAboutDamagedLayouts(t *testing.T) {
+	const express = "PREFIX sess: OWNER @json/passport/user TOMBSTONE 86400"
+	k := newKeyspace(t)
+	id := k.secret(36)
+	for warning, commands := range map[string][]string{
+		"indexed repository":      {"HSET app:sessions:" + id + " user 42", "SET app:sessions:expires:" + id + " x"},
+		"ASP.NET Core":            {"HSET app:sessions:" + id + " user 42 absexp -1 sldexp 1 data x"},
+		"deleting and recreating": {"HSET app:sessions:" + id + " user 42 _class com.example.Login"},
+	} {
+		k.do("FLUSHDB")
+		k.add("sess:", `{"passport":{"user":42}}`)
+		for _, command := range commands {
+			k.do(strings.Fields(command)...)
+		}
+		wantText(t, k.expect(express, "PREFIX app:sessions: OWNER user TOMBSTONE 0"), warning)
+	}
 }
 
 // Rails compresses large sessions. The policy covers both sizes, whichever exist so far.

@@ -2,9 +2,9 @@
 // about keys or policies.
 //
 // A path such as @json/passport/user is a list of steps. A format step opens a string; @zlib,
-// @gzip and @rails yield another string. Any other step selects a member by its string, symbol or
-// integer key, by its index, or by the bare name of a field, property, attribute or instance
-// variable.
+// @gzip and @rails yield another string, and @text takes the whole string for the owner. Any other
+// step selects a member by its string, symbol or integer key, by its index, or by the bare name of
+// a field, property, attribute or instance variable.
 //
 // # Results
 //
@@ -24,14 +24,24 @@
 //   - a member that a map seems to lack, if the class of one of its keys defines the encoding;
 //   - a step that matches several members, such as a string and a symbol.
 //
+// From apply level 2 on, these are Unreadable too (see strict.go):
+//
+//   - a member that a JSON object lacks, if the object names a class other than a standard map;
+//   - a member that a map or list lacks, if it is not empty and the path reaches it through a name
+//     such as "user" or "principal";
+//   - a final string that is not UTF-8, has control characters, or is serialized JSON or PHP.
+//
+// [Unowned] combines the results of alternative paths.
+//
 // The readers are not validators. They check only what they need to find the boundaries of values,
 // and stop at the owner if a serializer cannot have written another match after it.
 //
 // # Untrusted input
 //
 // Read runs during Raft apply, so its results and work are part of the replicated behavior and must
-// not depend on the platform or the Go version. Visitors control parts of a session, and a limit on
-// nesting or size would let them hide the session from revocation. Only the work is limited.
+// not depend on the platform or the Go version. At level 1, they are those of release 0.1.0.
+// Visitors control parts of a session, and a limit on nesting or size would let them hide the
+// session from revocation. Only the work is limited.
 //
 // # Limitations
 //

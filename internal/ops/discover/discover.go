@@ -2,13 +2,17 @@
 // that sends only read commands, and it knows nothing about how the connection was made.
 //
 // Run searches every string and hash for the owner, evaluates each path that it finds on a sample
-// of the keys with the same prefix, and asks the server for a dry run of the best candidates. Key
-// and member names are untrusted and may be secret, so a report contains only those that pass the
-// checks in names.go.
+// of the keys with the same prefix, and asks the server for a dry run of the best candidates.
+// Paths for different login methods are combined into one candidate. The search also notes keys
+// that hold the owner in an unknown format, and the libraries in hazards.go.
+//
+// Key and member names are untrusted and may be secret, so a report contains only those that pass
+// the checks in names.go.
 package discover
 
 import (
 	"context"
+	"hash/maphash"
 	"slices"
 	"strings"
 
@@ -22,6 +26,7 @@ const (
 	keyWork       = 10_000_000 // nominal nanoseconds for searching one key
 	leadsPerScore = 100        // so that incidental matches cannot displace likely paths
 	sampleSize    = 1000       // keys per prefix
+	maxMatches    = 100        // keys of the test user per prefix that are added to the sample
 	maxCandidates = 10         // each costs the server a pass over the database
 )
 
@@ -44,7 +49,13 @@ type Options struct {
 
 // Run searches for the owner. It changes the connections' selected database.
 func Run(ctx context.Context, keyspace Keyspace, o Options) (*Report, error) {
-	d := &discovery{Options: o, keyspace: keyspace, leads: map[leadID]*lead{}, perScore: map[int]int{}, opaque: map[keyShape]int{}}
+	d := &discovery{
+		Options: o, keyspace: keyspace,
+		ownerHash: maphash.String(ownerSeed, o.Owner), spellings: spellings(o.Owner),
+		leads: map[leadID]*lead{}, perScore: map[int]int{}, matches: map[keyGroup][]string{},
+		opaque: map[keyShape]int{}, hazards: map[*hazard][]keyGroup{},
+	}
+	d.report.unread = map[keyGroup]int{}
 	d.report.sharded = keyspace.ShardOf != nil
 	databases, err := d.keyspace.prepare(ctx)
 	if err != nil {
@@ -58,22 +69,47 @@ func Run(ctx context.Context, keyspace Keyspace, o Options) (*Report, error) {
 			return nil, err
 		}
 	}
+	if err := d.propose(ctx); err != nil {
+		return nil, err
+	}
+	return &d.report, nil
+}
+
+// propose adds the best candidates to the report, each with its dry run and its warnings.
+func (d *discovery) propose(ctx context.Context) error {
 	candidates := d.candidates()
 	d.report.omitted = max(0, len(candidates)-maxCandidates)
 	for _, c := range candidates[:len(candidates)-d.report.omitted] {
-		if err := c.dryRun(ctx, d.keyspace); err != nil {
-			return nil, err
+		err := c.dryRun(ctx, d.keyspace)
+		if c.needsUpgrade(err) {
+			d.report.needsUpgrade = true
+			continue
 		}
+		if err != nil {
+			return err
+		}
+
+		c.missed = d.missedBy(c)
+		c.hazards = d.hazardsWhere(c.covers)
 		d.report.candidates = append(d.report.candidates, c)
 	}
-	return &d.report, nil
+
+	// Without a candidate, an unsupported library is the likely reason that nothing was found.
+	if len(d.report.candidates) == 0 {
+		d.report.hazards = d.hazardsWhere(func(keyGroup) bool { return true })
+	}
+	return nil
 }
 
 // discovery is the state of one call of Run.
 type discovery struct {
 	Options
 	keyspace   Keyspace
+	ownerHash  uint64
+	spellings  [][]byte
 	report     Report
+	matches    map[keyGroup][]string  // keys that hold the owner, for the groups that have leads
+	hazards    map[*hazard][]keyGroup // where each was seen
 	leads      map[leadID]*lead
 	perScore   map[int]int      // number of leads
 	opaque     map[keyShape]int // keys that are named like sessions but cannot be decoded
@@ -107,11 +143,17 @@ func (d *discovery) searchDatabase(ctx context.Context, db int) error {
 // search records the paths at which e holds the owner.
 func (d *discovery) search(db int, e entry) {
 	var paths []*ownerpath.Path
-	left, decoded, partial := int64(keyWork), false, false
+	left, decoded, partial, mentioned := int64(keyWork), false, false, false
 	for field, value := range e.strings() {
 		found := ownerpath.Locate(field, value, d.Owner, left)
 		paths, left = append(paths, found.Paths...), left-found.Work
 		decoded, partial = decoded || found.Decoded, partial || found.Partial
+		mentioned = mentioned || d.mentionsOwner(value, found.Decoded)
+	}
+
+	d.noteHazards(db, e)
+	if mentioned && len(paths) == 0 {
+		d.report.addUnread(d.groupOf(db, e.key))
 	}
 	if d.report.searched++; d.report.searched%progressKeys == 0 && d.Progress != nil {
 		d.Progress(d.report.searched)
@@ -122,10 +164,7 @@ func (d *discovery) search(db int, e entry) {
 	switch {
 	case len(paths) > 0:
 		d.report.matched++
-		g := d.groupOf(db, e.key)
-		for _, path := range paths {
-			d.addLead(g, e.key, path.String())
-		}
+		d.addMatch(d.groupOf(db, e.key), e.key, paths)
 	case !decoded && e.fields == nil && d.opaqueKeys < sampleSize && namesSessions(e.key):
 		if g := d.groupOf(db, e.key); namesSessions(g.prefix) {
 			d.opaque[keyShape{g, len(e.key) - len(g.prefix)}]++
@@ -139,6 +178,20 @@ func (d *discovery) groupOf(db int, key string) keyGroup {
 		return keyGroup{db, d.Prefix}
 	}
 	return keyGroup{db, prefixOf(key, d.Owner)}
+}
+
+// addMatch records that key holds the owner at each of the paths.
+func (d *discovery) addMatch(g keyGroup, key string, paths []*ownerpath.Path) {
+	before := len(d.leads)
+	for _, path := range paths {
+		d.addLead(g, key, path.String())
+	}
+
+	// The number of leads is limited, and so is therefore the number of groups.
+	keys, known := d.matches[g]
+	if (known || len(d.leads) > before) && len(keys) < maxMatches {
+		d.matches[g] = append(keys, key)
+	}
 }
 
 // addLead records that path finds the owner in key. It also adds the path that the same session
@@ -210,7 +263,7 @@ func (d *discovery) sample(ctx context.Context, db int) error {
 	})
 	for prefix, leads := range groups {
 		if err == nil {
-			err = d.evaluate(ctx, leads, keys[prefix])
+			err = d.evaluate(ctx, leads, append(keys[prefix], d.matches[keyGroup{db, prefix}]...))
 		}
 	}
 	return err

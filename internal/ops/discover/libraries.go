@@ -6,32 +6,42 @@ import (
 	"strings"
 )
 
-// unboundedRequests is the recommended TOMBSTONE, which must exceed the duration of any request.
-// Hardly any web server limits that duration by default.
-const unboundedRequests = 86400
+// tombstoneSeconds is the proposed TOMBSTONE. It equals the lifetime of a revocation's tombstone,
+// so that the guarantee has one time limit.
+const tombstoneSeconds = 86400
+
+// An idAtLogin says what happens to the session ID when a user logs in.
+type idAtLogin int
+
+const (
+	idUnknown idAtLogin = iota // the application decides
+	idChanged
+	idKept
+)
 
 // A library is what docs/reference/session-policies.md says about the sessions with a certain path.
 type library struct {
-	name      string
-	pattern   *regexp.Regexp // matches the prefix, "|" and the path
-	tombstone int            // 0 if the library keeps the session ID at login
-	idLength  int            // 0 unless the library fixes the length and may share its prefix with other keys
+	name     string
+	pattern  *regexp.Regexp // matches the prefix, "|" and the path
+	login    idAtLogin
+	idLength int // 0 unless the library fixes the length and may share its prefix with other keys
 }
 
-var unknownLibrary = &library{tombstone: unboundedRequests}
+var unknownLibrary = &library{}
 
 var libraries = []*library{
-	{"Express with Passport", regexp.MustCompile(`\|@json/passport/user(/|$)`), unboundedRequests, 0},
-	{"Laravel", regexp.MustCompile(`\|@php/@(php|json)/login_\w+_[0-9a-f]{40}$`), unboundedRequests, 40},
-	{"Symfony", regexp.MustCompile(`\|@phpsession/_sf2_attributes/_security_\w+/@php/`), unboundedRequests, 0},
-	{"Django", regexp.MustCompile(`\|@\w+/_auth_user_id$`), unboundedRequests, 0},
-	{"Flask-Login", regexp.MustCompile(`\|@(pickle|msgpack)/_user_id$`), 0, 0},
-	{"Rails with Devise", regexp.MustCompile(`\|(@marshal/value|@rails/@marshal)/warden\.user\.\w+\.key(/|$)`), unboundedRequests, 0},
-	{"Rack with Warden", regexp.MustCompile(`\|@\w+/warden\.user\.\w+\.key(/|$)`), unboundedRequests, 0},
-	{"gorilla/sessions", regexp.MustCompile(`^session_\|@gob/(?i:user_?(id|name)?|uid)$`), 0, 0},
-	{"Gitea", regexp.MustCompile(`\|@gob/(uid|uname)$`), unboundedRequests, 16},
-	{"Fiber", regexp.MustCompile(`^\|@gob/(?i:user_?(id|name)?)$`), unboundedRequests, 36},
-	{"Spring Security", regexp.MustCompile(`\|sessionAttr:SPRING_SECURITY_CONTEXT/@java/authentication/principal(/|$)`), unboundedRequests, 0},
+	{"Express with Passport", regexp.MustCompile(`\|@json/passport/user(/|$)`), idChanged, 0},
+	{"Laravel", regexp.MustCompile(`\|@php/@(php|json)/login_\w+_[0-9a-f]{40}$`), idChanged, 40},
+	{"Symfony", regexp.MustCompile(`\|@phpsession/_sf2_attributes/_security_\w+/@php/`), idChanged, 0},
+	{"Django", regexp.MustCompile(`\|@\w+/_auth_user_id$`), idChanged, 0},
+	{"Flask-Login", regexp.MustCompile(`\|@(pickle|msgpack)/_user_id$`), idKept, 0},
+	{"fastapi-users", regexp.MustCompile(`fastapi_users_token:\|@text$`), idChanged, 0},
+	{"Rails with Devise", regexp.MustCompile(`\|(@marshal/value|@rails/@marshal)/warden\.user\.\w+\.key(/|$)`), idChanged, 0},
+	{"Rack with Warden", regexp.MustCompile(`\|@\w+/warden\.user\.\w+\.key(/|$)`), idChanged, 0},
+	{"gorilla/sessions", regexp.MustCompile(`^session_\|@gob/(?i:user_?(id|name)?|uid)$`), idKept, 0},
+	{"Gitea", regexp.MustCompile(`\|@gob/(uid|uname)$`), idChanged, 16},
+	{"Fiber", regexp.MustCompile(`^\|@gob/(?i:user_?(id|name)?)$`), idUnknown, 36},
+	{"Spring Security", regexp.MustCompile(`\|sessionAttr:SPRING_SECURITY_CONTEXT/@(java|json)/authentication/principal(/|$)`), idChanged, 0},
 }
 
 func libraryOf(id leadID) *library {
@@ -66,12 +76,19 @@ func railsPaths(path string) []string {
 }
 
 var (
+	// userName matches a name for a user anywhere in a path.
+	userName = regexp.MustCompile(`(?i)(user|uid|uname|login|account|principal|identity|owner|email|\bsub\b)`)
 	// userPath matches a path that ends in a name for a user, or in the ID of one.
-	userPath = regexp.MustCompile(`(?i)(user|uid|uname|login|account|principal|identity|owner|email|\bsub\b)[^/]*(/_?id|/\d+|/@\w+)*$`)
+	userPath = regexp.MustCompile(userName.String() + `[^/]*(/_?id|/\d+|/@\w+)*$`)
 	// inputPath matches a path through a member in which applications keep what a visitor sent.
-	inputPath = regexp.MustCompile(`(?i)(^|[^a-z])(form|input|old|flash|cart|basket|query|param|search|request|draft|message|last)(e?s)?([^a-z]|$)`)
+	inputPath = regexp.MustCompile(`(?i)(^|[^a-z])(form|input|old|flash|cart|basket|query|param|search|request|draft|message|last|hint|attempt)(e?s)?([^a-z]|$)`)
 	camelCase = regexp.MustCompile(`([a-z])([A-Z])`)
 )
+
+// suggestsLogin reports whether the names in the path suggest that a login sets its value.
+func (l *lead) suggestsLogin() bool {
+	return !l.input && (l.library != unknownLibrary || userName.MatchString(l.path))
+}
 
 func newLead(id leadID) *lead {
 	l := &lead{leadID: id, library: libraryOf(id), sample: newEvidence()}
