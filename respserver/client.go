@@ -32,7 +32,7 @@ type client struct {
 	record  activity.Recorder
 	info    clientInfo // state visible to other goroutines
 
-	sess    session
+	sess    connSettings
 	seg     segment      // commands awaiting execution
 	tx      *transaction // nil outside MULTI
 	watched watchList
@@ -48,8 +48,8 @@ type client struct {
 	authFailures uint8 // consecutive failed logins; see delayAuthFailure
 }
 
-// session holds the connection settings that RESET clears.
-type session struct {
+// connSettings holds the connection settings that RESET clears.
+type connSettings struct {
 	db         int
 	identity   identity
 	authorized bool
@@ -93,7 +93,7 @@ func (c *client) reset() {
 	c.endTransaction()
 	c.pushes.stop()
 	c.sess.track.stop()
-	c.sess = session{track: tracker{table: c.srv.tracking, id: c.id}}
+	c.sess = connSettings{track: tracker{table: c.srv.tracking, id: c.id}}
 	c.setProto(2)
 	c.selectDB(0)
 	c.info.readOnly.Store(false)

@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/primacy"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // Config configures a Server. On the Sentinel port, Submit, Confirm, Data, Roles and the other data
@@ -85,6 +86,9 @@ type Config struct {
 	Withdraw func(b *command.Batch) bool
 	// Renewals lets the master answer TTL renewals without the log. It may be nil.
 	Renewals Renewals
+
+	// Policies returns the session policies in the local state. It must be cheap. It may be nil.
+	Policies func() session.Policies
 
 	// Primacy returns the cluster's primacy state. It is called for every write and must be
 	// cheap. If it is nil, the cluster has no peer.
@@ -179,6 +183,8 @@ type RuntimeConfig struct {
 	TrackingKeys int
 	// DebugCommand enables the DEBUG command when set to "yes" or "local".
 	DebugCommand string
+	// RejectStale is set for "replica-serve-stale-data no".
+	RejectStale bool
 	// ReplicaPriority is reported by INFO as slave_priority.
 	ReplicaPriority int
 	// Diagnostics configures SLOWLOG, LATENCY and MONITOR.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/topology"
 	"github.com/holdfast/holdfast/store"
 )
@@ -20,27 +19,24 @@ type localState struct {
 	waitDeadline time.Duration
 }
 
-// isLinearizable reports whether reads must reflect every write that the master has acknowledged.
-// Reads may be stale on a replica, or on the master if read-mode is set to "local". A forwarding
-// replica ignores read-mode, because it may not have applied the connection's own writes yet.
-func (l *localState) isLinearizable() bool {
-	return l.role.Forward || l.role.Master && l.srv.cfg.ReadMode != config.ReadLocal
+// awaitReadBarrier waits until the local state includes every acknowledged write, unless the node
+// allows stale reads, and reports whether it succeeded.
+func (l *localState) awaitReadBarrier() bool {
+	return l.allowsStaleReads() || l.catchUp()
 }
 
-// awaitReadBarrier waits until the local state is recent enough for the next reads and reports
-// whether it succeeded.
-func (l *localState) awaitReadBarrier() bool {
-	return !l.isLinearizable() || l.wait(l.srv.cfg.ReadBarrier.Confirm)
-}
+// catchUp waits until the local state includes every acknowledged write, and reports whether it
+// succeeded.
+func (l *localState) catchUp() bool { return l.wait(l.srv.cfg.ReadBarrier.Confirm) }
 
 // view runs the reads in fn and reports whether their results may be returned. If fn encounters
-// expired keys, a later master with a slower clock could still return them. In that case, view
-// commits a tick and runs fn again at the committed time, at which expiry is final even for keys
-// that the tick did not remove.
-func (l *localState) view(db int, fn func(r *store.Reader)) bool {
+// expired keys, a later master with a slower clock could still return them. If the reads must
+// be linearizable, view then commits a tick and runs fn again at the committed time, at which
+// expiry is final even for keys that the tick did not remove.
+func (l *localState) view(db int, linearizable bool, fn func(r *store.Reader)) bool {
 	data := l.srv.cfg.Data
 	expired := data.View(db, fn)
-	if len(expired) == 0 || !l.isLinearizable() {
+	if len(expired) == 0 || !linearizable {
 		return true
 	}
 
@@ -76,7 +72,7 @@ func (l *localState) confirmedRole() topology.Role {
 	if r.Master && !l.wait(l.srv.cfg.Confirm.Confirm) {
 		return topology.Role{Loading: r.Loading}
 	}
-	if r.MasterValidUntil != 0 && l.srv.cfg.Clock.Boot() >= r.MasterValidUntil {
+	if r.MasterExpired(l.srv.cfg.Clock.Boot()) {
 		r.MasterHost, r.MasterPort, r.MasterTLSPort, r.MasterCluster, r.LinkUp = "", 0, 0, topology.Endpoint{}, false
 	}
 	return r

@@ -33,6 +33,8 @@ var prechecks = [...]struct {
 		return s.Do.Route == command.RouteWrite || s.Do.Script != nil && s.Do.Route != command.RouteRead
 	}},
 	{checkWritable, (*command.Spec).IsWrite},
+	{checkStale, needsMasterLink},
+	{checkStaleExec, func(s *command.Spec) bool { return s.FullName() == execName }},
 	{checkLevel, func(s *command.Spec) bool { return s.Level != 0 }},
 	{checkMemory, func(s *command.Spec) bool {
 		return s.Has(command.FlagDenyOOM) || !s.Has(command.FlagNoQueue)

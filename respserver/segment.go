@@ -90,6 +90,7 @@ type segment struct {
 	executing   bool
 
 	forwardsReads bool // client.forwardsReads when the segment began to execute
+	linearizable  bool // the running reads must not be stale; set by awaitReadable
 
 	submitted bool              // the batch has been submitted, and its results are yet to be collected
 	removal   *blocking.Removal // the keys that the current or next batch removes
@@ -455,7 +456,9 @@ func (c *client) beginReads() bool {
 // whether it succeeded.
 func (g *segment) awaitReadable() bool {
 	g.awaitRemovals(g.steps, func(*step) bool { return true }) // the writes among them are renewals
-	return g.state.awaitReadBarrier()
+
+	g.linearizable = g.mustBeLinearizable()
+	return !g.linearizable || g.state.catchUp()
 }
 
 // awaitRemovals waits for other clients' pending removals of the keys in the selected steps.
@@ -484,7 +487,7 @@ func (c *client) readNextChunk() {
 
 func (c *client) readChunk() {
 	g := &c.seg
-	if s := &g.steps[g.cursor.from]; c.state.view(s.call.DB, g.cursor.view) {
+	if s := &g.steps[g.cursor.from]; c.state.view(s.call.DB, g.linearizable, g.cursor.view) {
 		g.runFrozen()
 	} else {
 		g.fail(g.cursor.from, g.cursor.to, errNoMasterReply)

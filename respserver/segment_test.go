@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 const (
@@ -218,6 +219,19 @@ func TestLocalReadsAreNotConfirmed(t *testing.T) {
 	if n := r.node.confirms.Load(); n != 0 {
 		t.Errorf("%d confirmations", n)
 	}
+}
+
+// P2: even with "read-mode local", a deposed master does not serve a session.
+func TestLocalReadsOfSessionsAreConfirmed(t *testing.T) {
+	t.Parallel()
+	r := start(t, func(c *respserver.Config) {
+		c.ReadMode = "local"
+		c.Policies = func() session.Policies { return session.Policies{{Scope: session.Scope{Prefix: "sess:"}}} }
+	})
+	p := r.dial(t)
+	r.node.loseTerm(errNotMaster)
+	p.want("GET a", "null")
+	p.want("GET sess:a", noMaster)
 }
 
 // A loading node serves only commands that need no state.

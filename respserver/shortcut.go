@@ -19,13 +19,10 @@ func (c *client) answerLeadingSteps() {
 		return
 	}
 
-	n, renewals := 0, 0
+	n := 0
 	for ; n < len(g.steps); n++ {
-		if s := &g.steps[n]; s.kind == stepLog {
-			if !c.srv.wouldSkip(&s.call.Call) {
-				break
-			}
-			renewals++
+		if s := &g.steps[n]; s.kind == stepLog && !c.srv.wouldSkip(&s.call.Call) {
+			break
 		}
 	}
 
@@ -34,11 +31,9 @@ func (c *client) answerLeadingSteps() {
 	if n == 0 || n < len(g.steps) && (g.shared == 0 || mode == config.ReadQuorum) {
 		return
 	}
-	// Stale reads may be acceptable, but a deposed master must never acknowledge a renewal.
-	if renewals > 0 && mode == config.ReadLocal && !c.state.wait(c.srv.cfg.Confirm.Confirm) {
-		return
-	}
 
+	// A deposed master must never acknowledge a renewal. It cannot, whatever the read mode, because
+	// a renewal names a session; see mustBeLinearizable.
 	all := g.steps
 	g.steps, g.executing, g.timing.reason = all[:n], true, activity.WaitConfirmation
 	answered := c.runReads()

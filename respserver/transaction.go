@@ -341,16 +341,7 @@ func watch(c *client, args [][]byte) resp.Value {
 		return resp.Err(resp.ErrTooManyWatched)
 	}
 	names = copyArgs(names, size)
-	var versions []uint64 // key versions are the same on all nodes
-	var known bool
-	if c.forwardsReads() {
-		known = c.state.wait(func(ctx context.Context) (err error) {
-			versions, err = c.srv.cfg.Forwarder.Versions(ctx, c.sess.db, names)
-			return err
-		})
-	} else {
-		known = c.state.awaitReadBarrier() && c.state.view(c.sess.db, func(r *store.Reader) { versions = r.Versions(names) })
-	}
+	versions, known := c.keyVersions(names)
 	if !known || len(versions) != len(names) {
 		return errNoMasterReply
 	}
@@ -360,6 +351,28 @@ func watch(c *client, args [][]byte) resp.Value {
 	w.size += size
 	c.info.tx.watched.Store(int64(w.size))
 	return resp.OK
+}
+
+// keyVersions returns the versions of keys, which are the same on all nodes, and reports whether it
+// succeeded.
+func (c *client) keyVersions(keys [][]byte) (versions []uint64, ok bool) {
+	if c.forwardsReads() {
+		ok = c.state.wait(func(ctx context.Context) (err error) {
+			versions, err = c.srv.cfg.Forwarder.Versions(ctx, c.sess.db, keys)
+			return err
+		})
+		return versions, ok
+	}
+
+	// A stale version of a session would abort the transaction as soon as a read has caught up.
+	isSession := func(key []byte) bool { return isSessionKey(c.srv.policies(), c.sess.db, key) }
+	linearizable := !c.state.allowsStaleReads() || slices.ContainsFunc(keys, isSession)
+	if linearizable && !c.state.catchUp() {
+		return nil, false
+	}
+
+	ok = c.state.view(c.sess.db, linearizable, func(r *store.Reader) { versions = r.Versions(keys) })
+	return versions, ok
 }
 
 func unwatch(c *client, _ [][]byte) resp.Value {

@@ -154,6 +154,17 @@ func TestScaleGuideReadReplica(t *testing.T) {
 	l.start("n4")
 	l.waitReadable("n4")
 
+	// The learner reads this key through the master, and must refuse to once there is none.
+	_, err := l.query(l.master(), "SESSION", "POLICY", "SET", "web", "PREFIX", "web:", "OWNER", "@json", "TOMBSTONE", "60")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.write()
+	l.waitReadable("n4")
+	if _, err := l.query("n4", "GET", "web:1"); err != nil {
+		t.Errorf("the learner cannot read a session: %v", err)
+	}
+
 	// A voter and the learner are not a quorum.
 	survivor, other := "n1", "n2"
 	if l.master() == other {
@@ -164,6 +175,10 @@ func TestScaleGuideReadReplica(t *testing.T) {
 		if _, err := l.query(id, "SET", "key", "value"); err == nil {
 			t.Errorf("%s acknowledged a write with only one voter running", id)
 		}
+	}
+	l.waitReadable("n4")
+	if _, err := l.query("n4", "GET", "web:1"); err == nil {
+		t.Error("the learner read a session without a master")
 	}
 
 	l.start(other, "n3")

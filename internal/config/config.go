@@ -89,6 +89,7 @@ type Config struct {
 	NotifyEvents    string        // keyspace event classes to publish, "" for none
 	ReadMode        string        // ReadQuorum, ReadLease or ReadLocal
 	ReplicaMode     string        // ReplicaRedis or ReplicaForward
+	ServeStaleData  bool          // whether ReplicaRedis serves reads without a link to the master
 	ReplicaPriority int           // handover preference; the lowest value wins, but 0 means never
 	LogRetention    time.Duration // how long the log and old snapshots are retained
 	HandoverHold    time.Duration // how long the old master serves its clients after a handover

@@ -365,7 +365,7 @@ var clusterDirectives = []Directive{
 		Short: "How the master serves reads.",
 		Long: "With `lease`, the master replies without contacting other nodes. Reads are never stale, provided that the nodes' clocks run at about the same rate and no hypervisor stops them; see docs/consistency.md. " +
 			"With `quorum`, a majority first confirms that this node is still the master, which assumes nothing about clocks but costs a round trip per read. " +
-			"With `local`, the node replies immediately from its own state, as Redis does.",
+			"With `local`, the node replies immediately from its own state, as Redis does, except that reads that can see keys under a session policy use `quorum`.",
 		kind: enumKind(func(c *Config) *string { return &c.ReadMode }, ReadQuorum, ReadLease, ReadLocal),
 	},
 	{
@@ -373,8 +373,17 @@ var clusterDirectives = []Directive{
 		Short: "How a replica handles client commands.",
 		Long: "With `forward`, it forwards commands to the master, so clients can use any node and reads are as fresh as on the master. " +
 			"With `redis`, it rejects writes and serves reads from its own state, even without a majority. Such a read often misses a write that has just been acknowledged, unless the writer has called WAIT. " +
-			"ROLE reports `slave` in both modes. `replica-read-only` and `replica-serve-stale-data` do not affect the mode.",
+			"Reads that can see keys under a session policy are the exception: they first catch up with the master, and fail if that is impossible. " +
+			"ROLE reports `slave` in both modes. `replica-read-only` does not affect the mode.",
 		kind: enumKind(func(c *Config) *string { return &c.ReplicaMode }, ReplicaForward, ReplicaRedis),
+	},
+	{
+		Name: "replica-serve-stale-data", Aliases: []string{"slave-serve-stale-data"}, Group: groupCluster, Default: "yes", Mutable: true,
+		Short: "Whether a replica with `replica-mode redis` serves reads while it has no link to the master.",
+		Long: "With `no`, it replies MASTERDOWN once it has not heard from a master for two election timeouts, except to commands that COMMAND INFO flags as `stale`, such as INFO and CONFIG. " +
+			"Unlike Redis, it also rejects scripts that have the `allow-stale` flag. A forwarding replica never serves stale data. " +
+			"The directive does not cover the link from a standby or importing cluster to its source.",
+		kind: boolKind(func(c *Config) *bool { return &c.ServeStaleData }),
 	},
 	{
 		Name: "replica-priority", Aliases: []string{"slave-priority"}, Group: groupCluster, Default: "100", Mutable: true,

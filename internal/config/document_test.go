@@ -106,15 +106,34 @@ const foreignText = `
 
 A node accepts every directive of Redis 6 to 8, Valkey 7 to 9 and their Sentinels, so it can start
 with their config files. The directives below have no effect, for the reason given before each list.
-The node logs those that are set at startup. CONFIG GET shows them and CONFIG SET accepts them. For
-unimplemented features such as ~syslog-enabled~, CONFIG GET shows the value in effect, and the node
-logs a warning.
+The node logs those that are set at startup. CONFIG GET shows them and CONFIG SET accepts them,
+except as noted below. For unimplemented features such as ~syslog-enabled~, CONFIG GET shows the
+value in effect, and the node logs a warning.
 
 A ~loadmodule~ line for a module that is bundled with Redis 8 (redisbloom.so, redisearch.so,
 redistimeseries.so, rejson.so) is ignored with a warning, and the module's commands are unknown. Any
 other module prevents the node from starting.
 
 ~--include FILE~ reads a file at the position of the flag, as in Redis.
+
+A directive that would restrict access or staleness is never ignored silently. In the cases below,
+the node and ~holdfast check-config~ print a warning with the remedy, and CONFIG SET refuses the
+value unless CONFIG GET already shows it.
+
+| directive | is not enforced if |
+|---|---|
+| ~replica-read-only yes~ | ~replica-mode~ is ~forward~ |
+| ~cluster-allow-reads-when-down no~ | ~read-mode~ is ~local~, or ~replica-mode~ is ~redis~ without ~replica-serve-stale-data no~ |
+| ~min-replicas-to-write~ | it exceeds half the number of voters, according to ~peers~ or ~expected-voters~ |
+| ~replica-announced~, ~tls-ciphersuites~, ~tls-groups~, ~tls-session-caching~, ~tls-session-cache-timeout~, ~tls-expected-peer-name~, ~unixsocketgroup~ | it differs from Redis's default |
+| ~acl-pubsub-default resetchannels~ in sentinel.conf | the main config file sets ~allchannels~ |
+
+For the other restrictions, Holdfast is always at least as strict as Redis. A majority syncs every
+write (~min-replicas-max-lag~), and only a node that has all acknowledged writes can become master
+(~cluster-replica-validity-factor~). Nodes always authenticate each other
+(~cluster-bus-port-protected-mode~), and the server always chooses the cipher
+(~tls-prefer-server-ciphers~). Modules, protected directives, Gopher and the insecure Lua API cannot
+be enabled.
 `
 
 type reason struct {
@@ -168,7 +187,7 @@ func TestReleasedDirectives(t *testing.T) {
 		client-output-buffer-limit replica-announce-ip replica-announce-port loglevel log-format logfile protected-mode enable-debug-command
 		node-id peers join sentinel-port sentinel-requirepass sentinel-announce-ip sentinel-announce-port
 		sentinel-resolve-hostnames sentinel-announce-hostnames master-name raft-port raft-announce
-		metrics-port metrics-requirepass metrics-requirepass-old unixsocket unixsocketperm supervised cluster-secret election-timeout max-entry-bytes read-mode replica-mode replica-priority handover-hold log-store
+		metrics-port metrics-requirepass metrics-requirepass-old unixsocket unixsocketperm supervised cluster-secret election-timeout max-entry-bytes read-mode replica-mode replica-serve-stale-data replica-priority handover-hold log-store
 		digest-every ephemeral log-retention backup-to backup-interval backup-retention backup-recipient tracking-table-max-keys notify-keyspace-events
 		slowlog-log-slower-than slowlog-max-len slowlog-entry-max-argc slowlog-entry-max-string-len shown-arguments latency-monitor-threshold latency-tracking
 		latency-tracking-info-percentiles

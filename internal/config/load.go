@@ -72,13 +72,14 @@ type Row struct {
 
 // loader reads the sources into a configuration.
 type loader struct {
-	src      Sources
-	c        *Config
-	explicit map[string]bool // native directives that were set explicitly
-	masters  []*monitored    // from sentinel.conf, in file order
-	unused   []unused
-	rows     []Row
-	errs     []error
+	src             Sources
+	c               *Config
+	explicit        map[string]bool // native directives that were set explicitly
+	masters         []*monitored    // from sentinel.conf, in file order
+	unused          []unused
+	sentinelIgnored []Setting // the lines of sentinel.conf that have no effect
+	rows            []Row
+	errs            []error
 }
 
 // load reads all sources. It returns an error if a file is unreadable and collects other errors in
@@ -117,6 +118,7 @@ func (l *loader) load() error {
 	l.c.finalize()
 	l.c.ACLPubSubDefaultSet = l.explicit["acl-pubsub-default"]
 	l.c.Unused = groupByReason(l.unused)
+	l.c.Warnings = append(l.c.Warnings, l.c.Unenforced(slices.Concat(l.c.Foreign, l.sentinelIgnored))...)
 	return nil
 }
 

@@ -92,6 +92,7 @@ func (l *loader) sentinelLine(line redisconf.Line) (status string, err error) {
 		}
 		why := cmp.Or(f.Reason, onlyMain)
 		l.unused = append(l.unused, unused{name, why})
+		l.sentinelIgnored = append(l.sentinelIgnored, Setting{name, fields[0]})
 		return label(why), nil
 	}
 	if strings.HasPrefix(name, "sentinel-") && find(name) != nil {

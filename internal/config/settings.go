@@ -313,6 +313,10 @@ func (list changes) apply(c *Config) (*Config, error) {
 			return nil, setError(ch.name, errRange(minBulk, next.MaxEntryBytes))
 		}
 	}
+
+	if err := list.checkRestrictions(c, &next); err != nil {
+		return nil, err
+	}
 	return &next, nil
 }
 

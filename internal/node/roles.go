@@ -89,9 +89,14 @@ func (n *Node) closeStaleConns(prev, cur *failover.State) {
 			n.relay.Disconnect(p.ID)
 		}
 	}
-	if n.roles.Forwards() && n.tracked.Watching() && cur.CutOff(n.clock.Boot(), n.masterTimeout()) {
+
+	// A replica that is cut off sends no invalidations. "replica-mode redis" accepts stale caches,
+	// but not if they may hold sessions.
+	needsFreshCaches := n.roles.Forwards() || len(n.state.Policies()) > 0
+	if needsFreshCaches && n.tracked.Watching() && cur.CutOff(n.clock.Boot(), n.masterTimeout()) {
 		n.data.CloseCaching()
 	}
+
 	switch had, has := prev.View.Quorum, cur.View.Quorum; {
 	case has && !had:
 		n.log.Info("quorum reached")

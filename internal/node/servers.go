@@ -158,6 +158,7 @@ func (s *services) dataPortConfig(self infoapi.Identity, tuning respserver.Runti
 		Latency:     s.latency,
 		Waiters:     s.waits,
 		Shutdown:    s.stopper.shutdown,
+		Policies:    s.state.Policies,
 		Primacy:     s.state.Primacy,
 		PeerLinkUp:  func() bool { return later.status.PeerLinkUp() },
 		Outage:      func() string { return later.status.Outage() },

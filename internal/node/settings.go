@@ -48,6 +48,11 @@ func (c configCommand) Set(ctx context.Context, list []config.Setting) error {
 	if names := config.Unimplemented(list); err == nil && len(names) > 0 {
 		c.n.log.Warn("CONFIG SET changed directives that are not implemented yet and have no effect", "directives", strings.Join(names, " "))
 	}
+	if err == nil {
+		for _, warning := range next.Unenforced(list) {
+			c.n.log.Warn(warning)
+		}
+	}
 	if coded, ok := errors.AsType[resp.Error](err); ok {
 		return coded
 	}
@@ -181,6 +186,7 @@ func (s *services) tunings(c *config.Config) (data, sentinel respserver.RuntimeC
 	data.MaxClients, sentinel.MaxClients = limits.SplitClients(c.MaxClients, s.files)
 	data.Protected, sentinel.Protected = c.ProtectedMode, c.SentinelProtected
 	data.CertificateUser, sentinel.CertificateUser = c.TLS.AuthClientsUser, c.SentinelPortTLS().AuthClientsUser
+	data.RejectStale = !c.ServeStaleData
 	sentinel.Requests = sentinelRequests
 	// The Sentinel port has no commands that show diagnostics.
 	sentinel.Diagnostics = config.Monitoring{}

@@ -75,6 +75,12 @@ func (p Port) addr(at, cluster Endpoint) (host string, port int) {
 // ActsAsMaster reports whether clients can write and read the latest state through this node.
 func (r *Role) ActsAsMaster() bool { return r.Master || r.Forward }
 
+// MasterExpired reports whether the last contact with the master is too old at the given clock.Boot
+// time.
+func (r *Role) MasterExpired(now time.Duration) bool {
+	return r.MasterValidUntil != 0 && now >= r.MasterValidUntil
+}
+
 // LacksDiskSpace reports whether there is too little disk space to run command s. As the disk fills
 // up, commands that add data are rejected first. Other writes are accepted for longer so that
 // clients can free space.

@@ -6,7 +6,9 @@ var Durable = &Reason{Superseded, "every write is persisted on a majority of nod
 // Reasons why directives have no effect. They appear in logs, check-config output and the docs.
 var (
 	gracefulShutdown = &Reason{Superseded, "a master hands over leadership before it shuts down, and no acknowledged write is lost"}
-	replicaMode      = &Reason{Superseded, "replicas forward reads and writes to the master unless replica-mode is set to redis"}
+	replicaMode      = &Reason{NotApplicable, "replica-mode decides whether a replica forwards writes to the master or rejects them"}
+	validatesDumps   = &Reason{Superseded, "RESTORE always validates the whole payload"}
+	hidesUserData    = &Reason{Superseded, "the log never contains user data"}
 	neverChanged     = &Reason{NotApplicable, "Holdfast never allows CONFIG SET to change dir or dbfilename"}
 	ownFormats       = &Reason{NotApplicable, "Holdfast uses its own log and snapshot formats"}
 	raftReplication  = &Reason{NotApplicable, "nodes replicate through Raft"}
@@ -63,6 +65,7 @@ var directives = []Directive{
 	{Name: "replica-announce-ip", Alias: "slave-announce-ip"},
 	{Name: "replica-announce-port", Alias: "slave-announce-port"},
 	{Name: "replica-priority", Alias: "slave-priority"},
+	{Name: "replica-serve-stale-data", Alias: "slave-serve-stale-data"},
 	{Name: "replicaof", Alias: "slaveof", Immutable: true},
 	{Name: "requirepass"},
 	{Name: "slowlog-entry-max-argc", Hidden: true},
@@ -104,6 +107,9 @@ var directives = []Directive{
 	{Name: "shutdown-on-sigint", Default: "default", Syntax: "default|save|nosave|now|force", Reason: gracefulShutdown},
 	{Name: "shutdown-on-sigterm", Default: "default", Syntax: "default|save|nosave|now|force", Reason: gracefulShutdown},
 	{Name: "shutdown-timeout", Default: "10", Syntax: Number, Reason: gracefulShutdown},
+
+	{Name: "hide-user-data-from-log", Default: "no", Syntax: YesNo, Reason: hidesUserData, Hidden: true},
+	{Name: "sanitize-dump-payload", Default: "no", Syntax: "no|yes|clients", Reason: validatesDumps},
 
 	{Name: "aof-disable-auto-gc", Default: "no", Syntax: YesNo, Reason: ownFormats},
 	{Name: "aof-load-corrupt-tail-max-size", Default: "0", Syntax: Size, Reason: ownFormats, Hidden: true},
@@ -148,7 +154,6 @@ var directives = []Directive{
 	{Name: "replica-full-sync-buffer-limit", Default: "0", Syntax: Size, Reason: raftReplication, Hidden: true},
 	{Name: "replica-lazy-flush", Alias: "slave-lazy-flush", Default: "no", Syntax: YesNo, Reason: raftReplication},
 	{Name: "replica-read-only", Alias: "slave-read-only", Default: "yes", Syntax: YesNo, Reason: replicaMode},
-	{Name: "replica-serve-stale-data", Alias: "slave-serve-stale-data", Default: "yes", Syntax: YesNo, Reason: replicaMode},
 
 	{Name: "array-slice-size", Default: "4096", Syntax: Number, Reason: encodings, Hidden: true},
 	{Name: "array-sparse-kmax", Default: "10", Syntax: Number, Reason: encodings, Hidden: true},
@@ -228,7 +233,6 @@ var directives = []Directive{
 	{Name: "enable-debug-assert", Default: "no", Syntax: YesNo, Reason: redisProcess, Immutable: true, Hidden: true},
 	{Name: "extended-redis-compatibility", Default: "no", Syntax: YesNo, Reason: redisProcess, Hidden: true},
 	{Name: "gopher-enabled", Default: "no", Syntax: YesNo, Pinned: true, Reason: redisProcess, Hidden: true},
-	{Name: "hide-user-data-from-log", Default: "no", Syntax: YesNo, Reason: redisProcess, Hidden: true},
 	{Name: "ignore-warnings", Syntax: Text, Reason: redisProcess},
 	{Name: "import-mode", Default: "no", Syntax: YesNo, Pinned: true, Reason: redisProcess, Hidden: true},
 	{Name: "log-timestamp-format", Default: "legacy", Syntax: Text, Reason: redisProcess, Hidden: true},
@@ -316,7 +320,6 @@ var directives = []Directive{
 	{Name: "rdma-port", Default: "0", Syntax: Number, Pinned: true, Reason: unimplemented, Hidden: true},
 	{Name: "rdma-rx-size", Default: "1048576", Syntax: Size, Reason: unimplemented, Immutable: true, Hidden: true},
 	{Name: "replica-announced", Default: "yes", Syntax: YesNo, Pinned: true, Reason: unimplemented},
-	{Name: "sanitize-dump-payload", Default: "no", Syntax: "no|yes|clients", Reason: unimplemented},
 	{Name: "socket-mark-id", Default: "0", Syntax: Number, Pinned: true, Reason: unimplemented, Immutable: true},
 	{Name: "syslog-enabled", Default: "no", Syntax: YesNo, Pinned: true, Reason: unimplemented, Immutable: true},
 	{Name: "tls-alt-cert-file", Syntax: Text, Pinned: true, Reason: unimplemented, Hidden: true},

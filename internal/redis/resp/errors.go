@@ -353,6 +353,8 @@ const (
 	// is the code that the most libraries treat as temporary, whereas MASTERDOWN stops a Celery
 	// worker.
 	ErrNoMaster = Error("LOADING This node cannot reach a master. The command was not executed and is safe to retry.")
+	// ErrMasterDown is returned only with "replica-serve-stale-data no".
+	ErrMasterDown = Error("MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.")
 )
 
 // IsTooLarge reports whether err means that a request had no effect because it exceeded the work,
