@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -57,6 +58,11 @@ func (sessionsWorkload) Run(ctx context.Context, e *Env) {
 			return
 		}
 	}
+
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	reader.Go(func() { readSessionsEverywhere(ctx, e) })
+
 	const clients = 2
 	var logins [clients]int
 	driveClients(ctx, e, clients, func(id int, c *Client) {
