@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	hex       = "0123456789abcdef"
+	hexID     = "0123456789abcdef"
 	lower     = "abcdefghijklmnopqrstuvwxyz"
 	base36    = lower + "0123456789"
 	base62    = base36 + "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
@@ -41,22 +41,22 @@ func TestPrefixEndsBeforeID(t *testing.T) {
 		{"shop_database_shop_cache_", "ID", base62, 40},
 		{"sf_s", "ID", base36, 26},
 		{":1:django.contrib.sessions.cache", "ID", base36, 32},
-		{"rack:session:", "2::ID", hex, 64},
-		{"shop:_session_id:", "2::ID", hex, 64},
+		{"rack:session:", "2::ID", hexID, 64},
+		{"shop:_session_id:", "2::ID", hexID, 64},
 		{"scs:session:", "ID", base64URL, 43},
-		{"spring:session:sessions:", "ID", hex + "-", 36},
+		{"spring:session:sessions:", "ID", hexID + "-", 36},
 		{"authelia-session", "ID", base64URL, 32},
 		{"session_", "ID", "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", 52},
-		{"_oauth2_proxy-", "ID", hex, 32},
+		{"_oauth2_proxy-", "ID", hexID, 32},
 		{"{shop}:web:", "ID", base64URL, 32},
 		{"web:", "ann:ID", base62, 32},
 		{"user:", "ann:session:ID", base62, 32},
 		{"web:", "17:ID", base62, 32},
 		{"web:", "ID:data", lower, 12},
 		{"", "ID:data", lower, 12},
-		{"", "ID", hex, 16},
+		{"", "ID", hexID, 16},
 		{"", "ID", base64URL, 32},
-		{"", "a\x1b[2J:sess:ID", hex, 16},
+		{"", "a\x1b[2J:sess:ID", hexID, 16},
 	} {
 		for _, id := range randomIDs(t, c.alphabet, c.length) {
 			key := c.prefix + strings.Replace(c.rest, "ID", id, 1)
@@ -71,7 +71,7 @@ func TestPrefixEndsBeforeID(t *testing.T) {
 
 // P7: a member name that is a token is not printed.
 func TestTokensAreNotWords(t *testing.T) {
-	for alphabet, length := range map[string]int{hex: 32, lower: 16, base36: 26, base62: 32, base64URL: 43, "0123456789": 6} {
+	for alphabet, length := range map[string]int{hexID: 32, lower: 16, base36: 26, base62: 32, base64URL: 43, "0123456789": 6} {
 		for _, id := range randomIDs(t, alphabet, length) {
 			if isWords(id) {
 				t.Errorf("%q counts as words", id)
