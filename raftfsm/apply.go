@@ -245,7 +245,7 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 		a.settings(tx, u.settings)
 	case unitLevel:
 		tx.Begin(0)
-		tx.ChangeSystem(func(s *store.System) { s.Level = max(s.Level, a.level) })
+		tx.RaiseLevel(a.level)
 	case unitHealth:
 		tx.Begin(0)
 		tx.ChangeSystem(func(s *store.System) { s.Health = u.health })

@@ -38,6 +38,7 @@ type policyModel struct {
 	keys, otherDB                  map[string]*modelKey
 	ended                          map[[2]string]modelTombstone // by key and owner
 	blocks                         map[string]int64             // the end of each owner's block
+	revoked                        map[string]bool              // owners whose tombstones are extended
 }
 
 type modelTombstone struct {
@@ -45,8 +46,9 @@ type modelTombstone struct {
 	revoked bool
 }
 
-func (m *policyModel) inEffect(ts modelTombstone) bool {
-	return m.now < ts.at+1000*m.tombstone || ts.revoked && m.tombstone > 0 // a run is shorter than a day
+func (m *policyModel) inEffect(owner string, ts modelTombstone) bool {
+	revoked := ts.revoked || m.revoked[owner] // a run is shorter than a day
+	return m.now < ts.at+1000*m.tombstone || revoked && m.tombstone > 0
 }
 
 func (m *policyModel) end(name string) {
@@ -73,7 +75,7 @@ func (m *policyModel) revoke(name string) {
 // discards removes a key that a tombstone or a block applies to, and reports whether it did.
 func (m *policyModel) discards(name string, k *modelKey) bool {
 	for of, ts := range m.ended {
-		if k.user != k.owner && of[0] == name && (of[1] == k.user || k.user == unreadable) && m.inEffect(ts) {
+		if k.user != k.owner && of[0] == name && (of[1] == k.user || k.user == unreadable) && m.inEffect(of[1], ts) {
 			m.remove(name)
 			return true
 		}
@@ -106,7 +108,7 @@ func (m *policyModel) setExpireTime(k *modelKey, expireTime int64) {
 // skips reports whether TOUCHAFTER skips a renewal of a live key.
 func (m *policyModel) skips(name string, expireTime int64) bool {
 	for of, ts := range m.ended {
-		if of[0] == name && m.inEffect(ts) {
+		if of[0] == name && m.inEffect(of[1], ts) {
 			return false
 		}
 	}
@@ -169,16 +171,19 @@ func (m *policyModel) maintain(scan bool) {
 		ts, ended := m.ended[[2]string{name, k.user}]
 		switch expired := k.expired(m.now); {
 		case !scan:
-		case expired && k.owner == "" && (m.now < m.blocks[k.user] || ended && m.inEffect(ts)):
+		case expired && k.owner == "" && (m.now < m.blocks[k.user] || ended && m.inEffect(k.user, ts)):
 			delete(m.keys, name)
 		case expired:
 			m.begin(k)
 			m.remove(name)
-		case k.owner != "" || !m.discards(name, k):
+		case !m.discards(name, k):
 			m.begin(k)
 		}
 	}
-	maps.DeleteFunc(m.ended, func(_ [2]string, ts modelTombstone) bool { return !m.inEffect(ts) })
+	maps.DeleteFunc(m.ended, func(of [2]string, ts modelTombstone) bool { return !m.inEffect(of[1], ts) })
+	if m.tombstone == 0 {
+		clear(m.revoked)
+	}
 	maps.DeleteFunc(m.blocks, func(_ string, until int64) bool { return until <= m.now })
 }
 
@@ -306,8 +311,14 @@ func (r *policyRun) revoke() {
 		option += " " + sessionID(chosen)
 	}
 	if seconds := r.rnd.Int64N(6); seconds < 3 {
-		r.m.blocks[owner] = r.now + 1000*seconds
+		r.m.blocks[owner] = max(r.m.blocks[owner], r.now+1000*seconds)
+		if seconds == 0 {
+			delete(r.m.blocks, owner)
+		}
 		option += fmt.Sprint(" block ", seconds)
+	}
+	if r.m.tombstone > 0 {
+		r.m.revoked[owner] = true
 	}
 	r.do("session revoke p " + owner + " " + option)
 }
@@ -349,6 +360,7 @@ func (r *policyRun) step() {
 		m.forgetSessions()
 		clear(m.ended)
 		clear(m.blocks)
+		clear(m.revoked)
 		r.setPolicy(true)
 	case n < 10:
 		r.setPolicy(false)
@@ -374,7 +386,8 @@ func (r *policyRun) compare() {
 			}
 			if k.owner != "" {
 				owners[k.owner], sessions = true, sessions+1
-			} else if k.user == unreadable {
+			}
+			if k.user == unreadable {
 				unknown++
 			}
 		}
@@ -401,6 +414,7 @@ func (r *policyRun) compare() {
 func TestSessionPoliciesMatchModel(t *testing.T) {
 	r := &policyRun{policyLog: newPolicyLog(t), rnd: testkit.Rand(t)}
 	r.m = policyModel{keys: map[string]*modelKey{}, otherDB: map[string]*modelKey{}, ended: map[[2]string]modelTombstone{}, blocks: map[string]int64{}}
+	r.m.revoked = map[string]bool{}
 	r.setPolicy(true)
 	for range 4000 {
 		r.step()

@@ -34,6 +34,10 @@ type Import struct {
 	Findings string
 }
 
+// ImportVersionGap separates the versions of a new import record from those of the previous one.
+// It exceeds the number of steps that can be in flight, each of which expects the next version.
+const ImportVersionGap = 1 << 32
+
 // MaxImportBytes limits the total length of the strings in an Import.
 const MaxImportBytes = 16 << 10
 

@@ -36,7 +36,7 @@ const (
 	ChangedLibraries
 	Published      // Text was published to the channel named by Key; Class is the message class
 	ChangedSlotMap // Text is the encoded slot map
-	StagedSessions // Text holds the records for Tx.StageSessions
+	SessionRecords // Text holds the records for Tx.StageSessions
 )
 
 // Change is one modification of the data, or a pub/sub message that is delivered in order with the

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store/ownerpath"
+	"github.com/holdfast/holdfast/store/primacy"
 	"github.com/holdfast/holdfast/store/session"
 )
 
@@ -76,9 +77,9 @@ func indexed(t *session.Table, e entry) bool {
 
 func (x *sessionRules) enforcing() bool { return x.tx.store.sys.Primacy.IsPrimary() && !x.tx.staging }
 
-// enforcingOn reports whether the rules may remove e.
-func (x *sessionRules) enforcingOn(e entry) bool {
-	return x.enforcing() && x.tx.store.sys.holds(e.key())
+// enforcingOn reports whether the rules may remove a key.
+func (x *sessionRules) enforcingOn(key string) bool {
+	return x.enforcing() && x.tx.store.sys.holds(key)
 }
 
 // save must be called before any table is changed.
@@ -120,7 +121,7 @@ func (x *sessionRules) accessed(e entry) {
 		return
 	}
 	if s, found := x.lookup(t, e); !found {
-		if v := x.readOwner(t, e); v.kind == ownerpath.Owned && !x.isLate(t, e, s.ID, &v) && !x.isBlocked(t, e, v.owner) {
+		if v := x.readOwner(t, e); v.kind == ownerpath.Owned && !x.isLate(t, e.key(), s.ID, &v) && !x.isBlocked(t, e, v.owner) {
 			x.begin(t, s.Key, v.owner, x.tx.now)
 		}
 	}
@@ -134,6 +135,7 @@ func (x *sessionRules) begin(t *session.Table, key session.Key, owner session.Ow
 
 // end ends the session in e.
 func (x *sessionRules) end(t *session.Table, e entry, s *session.Session, cause session.Cause) {
+	x.setUnreadable(t, s.Key, false)
 	if !x.tx.store.sys.holds(e.key()) {
 		t.Remove(x.edit(1), s)
 		return
@@ -142,6 +144,7 @@ func (x *sessionRules) end(t *session.Table, e entry, s *session.Session, cause 
 		cause = session.MaxAge
 	}
 	t.End(x.edit(1), s, cause)
+	t.Activity.Ended(cause, x.tx.now)
 	x.addTombstone(t, s.ID.WithSlot(e.key()), s.Owner, cause)
 	if key := e.key(); session.IsRackKey(key) { // a request in flight may be making a copy
 		x.tx.work += sessionHashWork * int64(len(key))
@@ -150,25 +153,65 @@ func (x *sessionRules) end(t *session.Table, e entry, s *session.Session, cause 
 }
 
 func (x *sessionRules) addTombstone(t *session.Table, id session.TombstoneID, owner session.Owner, cause session.Cause) {
-	t.AddTombstone(x.edit(1), id, owner, cause, x.tx.now)
+	// A standby receives a revocation's tombstone, followed by the deletion of the key. The
+	// deletion must not replace that tombstone with an ordinary one.
+	if !x.enforcing() && x.tx.Level() >= 2 && t.IsRevoked(id, owner, x.tx.now) {
+		return
+	}
+
+	ts, added := t.AddTombstone(x.edit(1), id, owner, cause, x.tx.now)
+	if added && cause == session.Revoked {
+		x.replicate(t, ts)
+	}
 	x.trim(t)
 }
 
 // block blocks an owner for the given time, or lifts the block if that is 0.
 func (x *sessionRules) block(t *session.Table, owner session.Owner, seconds int64) {
-	t.Block(x.edit(2), owner, x.tx.now+seconds*1000)
+	// Applications revoke with a short block, which a request in flight could otherwise use to cut
+	// an operator's block short.
+	until := x.tx.now + seconds*1000
+	if x.tx.Level() >= 2 && seconds != 0 && t.IsBlocked(owner, until) {
+		return
+	}
+
+	ts := t.Block(x.edit(2), owner, until)
+	if seconds == 0 {
+		// From level 2, this removes the block, so a standby's full sync does not include it.
+		ts = ts.Lifted()
+		t.MergeTombstone(x.edit(0), ts, x.tx.Level())
+	}
+	x.replicate(t, ts)
 	x.trim(t)
+}
+
+// extendTombstones makes the tombstones of the owner's ended sessions last as long as a revocation.
+// An attacker could otherwise evade the revocation by logging out first.
+func (x *sessionRules) extendTombstones(t *session.Table, owner session.Owner) {
+	if x.tx.Level() < 2 || t.Policy.Tombstone == 0 {
+		return
+	}
+	x.replicate(t, t.MarkRevoked(x.edit(2), owner, x.tx.now))
+	x.trim(t)
+}
+
+// replicate sends a tombstone that does not follow from the changes of keys to any standby.
+func (x *sessionRules) replicate(t *session.Table, ts session.Tombstone) {
+	if x.tx.journaling {
+		record := appendTombstoneRecord(nil, t.Policy.Name, ts)
+		x.tx.changes = append(x.tx.changes, Change{Kind: SessionRecords, Text: string(record)})
+	}
 }
 
 // trim makes room for the tombstone that has just been added. MaintainSessions removes any further
 // excess.
 func (x *sessionRules) trim(t *session.Table) {
 	if exceedsShare(x.tx.store, t, x.memoryLimit) {
-		t.DropTombstone(x.edit(1), x.tx.now)
+		t.DropTombstone(x.edit(1), x.tx.now, x.tx.Level())
 	}
 }
 
-// setUnreadable records whether a key that holds no session is unreadable.
+// setUnreadable records whether the owner of a key cannot be read.
 func (x *sessionRules) setUnreadable(t *session.Table, key session.Key, unreadable bool) {
 	if t.IsUnreadable(key) != unreadable {
 		t.SetUnreadable(x.edit(1), key, unreadable)
@@ -279,10 +322,7 @@ func (x *sessionRules) evaluate(w *keyWrite) (began bool) {
 		if v.work > maxOwnerWork && x.enforcing() {
 			x.tx.Abort(resp.ErrSessionValue)
 		}
-		if !found || !x.continues(t, e, &s, &v) {
-			if found {
-				x.end(t, e, &s, session.Overwritten)
-			}
+		if !found || !x.retain(t, e, &s, &v) {
 			v.fragment = w.created && e.value.typ() == TypeHash
 			s, found = x.admit(t, e, s.Key, &v)
 			began = found
@@ -297,10 +337,26 @@ func (x *sessionRules) evaluate(w *keyWrite) (began bool) {
 	return began
 }
 
+// retain applies rule 2 to a key that holds session s and now has the value v. It reports whether
+// the session continues.
+func (x *sessionRules) retain(t *session.Table, e entry, s *session.Session, v *valueOwner) bool {
+	if !x.continues(t, e, s, v) {
+		x.end(t, e, s, session.Overwritten)
+		return false
+	}
+
+	// An unreadable value stays with the previous owner, but may just as well be somebody else's
+	// login.
+	if x.tx.Level() >= 2 {
+		x.setUnreadable(t, s.Key, v.kind == ownerpath.Unreadable)
+	}
+	return true
+}
+
 // continues reports whether a write of v leaves its key with the same session.
 func (x *sessionRules) continues(t *session.Table, e entry, s *session.Session, v *valueOwner) bool {
 	if v.kind == ownerpath.Unreadable {
-		return !x.isLate(t, e, s.ID, v)
+		return !x.isLate(t, e.key(), s.ID, v)
 	}
 	return v.kind == ownerpath.Owned && v.owner == s.Owner
 }
@@ -308,9 +364,12 @@ func (x *sessionRules) continues(t *session.Table, e entry, s *session.Session, 
 // admit applies rules 1 and 3 to a key that holds no session, and returns the session that has
 // begun, if any.
 func (x *sessionRules) admit(t *session.Table, e entry, key session.Key, v *valueOwner) (s session.Session, began bool) {
-	late, owned := x.isLate(t, e, key.ID, v), v.kind == ownerpath.Owned
+	late, owned := x.isLate(t, e.key(), key.ID, v), v.kind == ownerpath.Owned
 	x.setUnreadable(t, key, v.kind == ownerpath.Unreadable && !late)
 	switch {
+	case late && owned && !t.IsBlocked(v.owner, x.tx.now):
+		x.save()
+		t.Activity.Discarded(key, x.tx.now)
 	case late:
 	case !owned:
 		return s, false
@@ -327,7 +386,7 @@ func (x *sessionRules) admit(t *session.Table, e entry, key session.Key, v *valu
 
 // evadesMaxAge reports whether e is a copy that Rack has made of another of the owner's sessions.
 func (x *sessionRules) evadesMaxAge(t *session.Table, e entry, owner session.Owner) bool {
-	if t.Policy.MaxAge == 0 || !session.IsRackKey(e.key()) || !x.enforcingOn(e) {
+	if t.Policy.MaxAge == 0 || !session.IsRackKey(e.key()) || !x.enforcingOn(e.key()) {
 		return false
 	}
 	return slices.ContainsFunc(t.Oldest(owner, session.MaxBatch), func(s session.Session) bool {
@@ -338,19 +397,19 @@ func (x *sessionRules) evadesMaxAge(t *session.Table, e entry, owner session.Own
 }
 
 func (x *sessionRules) isBlocked(t *session.Table, e entry, owner session.Owner) bool {
-	return t.IsBlocked(owner, x.tx.now) && x.enforcingOn(e)
+	return t.IsBlocked(owner, x.tx.now) && x.enforcingOn(e.key())
 }
 
-// isLate reports whether one of the key's tombstones applies to v.
-func (x *sessionRules) isLate(t *session.Table, e entry, id session.ID, v *valueOwner) bool {
-	if v.kind == ownerpath.Anonymous && !v.fragment || !x.enforcingOn(e) {
+// isLate reports whether one of a key's tombstones applies to v.
+func (x *sessionRules) isLate(t *session.Table, key string, id session.ID, v *valueOwner) bool {
+	if v.kind == ownerpath.Anonymous && !v.fragment || !x.enforcingOn(key) {
 		return false
 	}
 	x.tx.work += sessionLookupWork
 	if v.kind == ownerpath.Owned {
-		return t.HasTombstone(id.WithSlot(e.key()), v.owner, x.tx.now)
+		return t.HasTombstone(id.WithSlot(key), v.owner, x.tx.now, x.tx.Level())
 	}
-	late, examined := t.HasAnyTombstone(id.WithSlot(e.key()), x.tx.now)
+	late, examined := t.HasAnyTombstone(id.WithSlot(key), x.tx.now, x.tx.Level())
 	x.tx.work += waiterWork * int64(examined)
 	return late
 }
@@ -392,6 +451,31 @@ func (x *sessionRules) dropExpired(t *session.Table, list []session.Session) []s
 	})
 }
 
+// revoke ends one batch of the owner's sessions that r selects. It returns how many it ended and
+// how many remain to be ended.
+func (x *sessionRules) revoke(t *session.Table, owner session.Owner, r *session.Revocation) (ended, remaining int) {
+	if r.Only != nil {
+		list := x.dropExpired(t, withoutHidden(x.tx.store, t, t.WithID(owner, *r.Only)))
+		x.endAll(t, list, session.Revoked)
+		return len(list), 0
+	}
+
+	list := t.Oldest(owner, session.MaxBatch+1)
+	list = slices.DeleteFunc(list, func(s session.Session) bool { return !r.Selects(s.ID) })
+	selected := len(list)
+	list = withoutHidden(x.tx.store, t, list)
+	hidden := selected - len(list)
+
+	list = x.dropExpired(t, list[:min(len(list), session.MaxBatch)])
+	x.endAll(t, list, session.Revoked)
+
+	remaining = t.Count(owner) - hidden
+	if r.Except != nil {
+		remaining -= len(t.WithID(owner, *r.Except))
+	}
+	return len(list), remaining
+}
+
 // endAll ends the given sessions and deletes their keys.
 func (x *sessionRules) endAll(t *session.Table, list []session.Session, cause session.Cause) {
 	for i := range list {
@@ -422,12 +506,22 @@ func (s *Store) entryOf(t *session.Table, of *session.Session) (found entry) {
 func (x *sessionRules) replaced(db int) {
 	s := x.tx.store
 	for i := range s.sessions {
-		if t := &s.sessions[i]; t.Policy.DB == db {
-			x.save()
-			t.Ended[session.Flushed] += t.Stats().Sessions
-			if t.Reindex(); s.dbs[db].keys.len == 0 {
-				t.State = session.Ready
-			}
+		t := &s.sessions[i]
+		if t.Policy.DB != db {
+			continue
+		}
+
+		// A flush takes constant time, so the sessions get no tombstones.
+		x.save()
+		flushed := t.Stats(x.tx.now).Sessions
+		t.Ended[session.Flushed] += flushed
+		if flushed > 0 && t.Policy.Tombstone != 0 && x.enforcing() && x.tx.Level() >= 2 {
+			x.replicate(t, t.MarkFlushed(x.edit(2), x.tx.now))
+		}
+
+		t.Reindex()
+		if s.dbs[db].keys.len == 0 {
+			t.State = session.Ready
 		}
 	}
 }
@@ -444,6 +538,26 @@ func (x *sessionRules) swapped(a, b int) {
 		if x.scan(t, x.tx.work+x.tx.Left()); t.State != session.Ready {
 			x.tx.Abort(resp.ErrSessionSwap)
 		}
+	}
+}
+
+// resyncStandby makes a standby request a full sync if it is about to get a policy whose tombstones
+// it has ignored or discarded so far. Only keys that have changed are copied again.
+func (x *sessionRules) resyncStandby(next session.Policies) {
+	s := x.tx.store
+	if x.tx.Level() < 2 || !s.sys.Primacy.Replicating() || s.sys.Primacy.Peer.Kind != primacy.Holdfast {
+		return
+	}
+
+	lacksTombstones := func(p *session.Policy) bool {
+		old := s.sys.Policies.Find(p.Name)
+		return old == nil || old.Tombstone < p.Tombstone
+	}
+	if slices.ContainsFunc(next, lacksTombstones) {
+		record := *s.sys.Import
+		record.Version += ImportVersionGap
+		record.ReplicationID = ""
+		x.tx.SetImport(&record)
 	}
 }
 
@@ -477,9 +591,11 @@ func (x *sessionRules) scan(t *session.Table, until int64) {
 
 func (x *sessionRules) visit(t *session.Table, e entry) {
 	s, found := x.lookup(t, e)
-	if !found {
+	if !found || x.tx.Level() >= 2 { // the session may have been read by the rules of level 1
 		v := x.readOwner(t, e)
-		s, found = x.admit(t, e, s.Key, &v)
+		if !found || !x.retain(t, e, &s, &v) {
+			s, found = x.admit(t, e, s.Key, &v)
+		}
 	}
 	if t.State == session.Indexing && e.linked {
 		t.Keys++

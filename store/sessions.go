@@ -2,7 +2,6 @@ package store
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/store/ownerpath"
@@ -91,9 +90,9 @@ func (tables sessionTables) size() (size int64) {
 	return size
 }
 
-func (tables sessionTables) stats() (list []session.Stats) {
+func (tables sessionTables) stats(now int64) (list []session.Stats) {
 	for i := range tables {
-		list = append(list, tables[i].Stats())
+		list = append(list, tables[i].Stats(now))
 	}
 	return list
 }
@@ -178,11 +177,20 @@ func (f *Frozen) Classify(scope *session.Scope, rec *Record) ownerpath.Kind {
 }
 
 // SessionStats returns the statistics of all policies, sorted by name.
-func (r *Reader) SessionStats() []session.Stats { return r.store.sessions.stats() }
+func (r *Reader) SessionStats() []session.Stats { return r.store.sessions.stats(r.now) }
 
 // PolicyStats returns the statistics of p, which must be one of System.Policies.
 func (r *Reader) PolicyStats(p *session.Policy) session.Stats {
-	return r.store.sessions.find(p).Stats()
+	return r.store.sessions.find(p).Stats(r.now)
+}
+
+// HasRevocations reports whether a policy for the same keys as p has a revocation or a block that
+// is in effect at the given time (ms). It takes the shared lock.
+func (s *Store) HasRevocations(p *session.Policy, now int64) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	t := s.sessions.find(p)
+	return t != nil && t.HasRevocations(now)
 }
 
 // EachSession calls fn for an owner's oldest live sessions, up to session.MaxBatch of them. p must
@@ -224,7 +232,7 @@ func (r *Reader) RecentlyRenewed(key []byte, expireTime int64) *Entry {
 	// Even a write of the same value has other effects if the scan has yet to index or cap the key,
 	// or if a tombstone applies to the value.
 	t, id := r.store.sessions.find(p), session.IDOf(key)
-	ended, examined := t.HasAnyTombstone(id.WithSlot(e.key()), r.now)
+	ended, examined := t.HasAnyTombstone(id.WithSlot(e.key()), r.now, r.Level())
 	r.SpendTime(sessionLookupWork + sessionHashWork*int64(len(key)) + waiterWork*int64(examined))
 	if t.State != session.Ready || ended {
 		return nil
@@ -243,32 +251,62 @@ func (r *Reader) RecentlyRenewed(key []byte, expireTime int64) *Entry {
 }
 
 // RevokeSessions ends the oldest sessions that r selects, up to session.MaxBatch of them, and
-// deletes their keys. It returns how many it ended and how many remain to be ended. r must name one
-// of System.Policies. The result is incomplete while that policy is indexing.
-func (tx *Tx) RevokeSessions(r *session.Revocation) (ended, remaining int) {
+// deletes their keys. r must name one of System.Policies. The result is incomplete while that
+// policy is indexing.
+func (tx *Tx) RevokeSessions(r *session.Revocation) session.RevocationResult {
 	x := &tx.sessions
 	x.settle()
 	defer x.reset()
-	t, owner := tx.store.sessions.find(tx.store.sys.Policies.Find(r.Policy)), session.OwnerOf(r.Owner)
+
+	t := tx.store.sessions.find(tx.store.sys.Policies.Find(r.Policy))
+	owner := session.OwnerOf(r.Owner)
 	tx.work += 2*sessionLookupWork + sessionHashWork*int64(len(r.Owner))
 	if r.Block != nil {
 		x.block(t, owner, *r.Block)
 	}
-	if r.Only != nil {
-		list := x.dropExpired(t, withoutHidden(tx.store, t, t.WithID(owner, *r.Only)))
-		x.endAll(t, list, session.Revoked)
-		return len(list), 0
+	x.extendTombstones(t, owner)
+	ended, remaining := x.revoke(t, owner, r)
+
+	// A scan may still find unreadable keys, so only a policy that is ready has counted them all.
+	unreadable := t.Stats(tx.now).Unreadable
+	loggedOut := remaining == 0 && unreadable == 0 && t.State == session.Ready
+	return session.RevocationResult{
+		Ended:      int64(ended),
+		Remaining:  int64(remaining),
+		Unreadable: unreadable,
+		Certain:    tx.Level() >= 2 && loggedOut && t.Protects(owner, tx.now),
 	}
-	list := slices.DeleteFunc(t.Oldest(owner, session.MaxBatch+1), func(s session.Session) bool { return !r.Selects(s.ID) })
-	selected := len(list)
-	list = withoutHidden(tx.store, t, list)
-	hidden := selected - len(list)
-	list = x.dropExpired(t, list[:min(len(list), session.MaxBatch)])
-	x.endAll(t, list, session.Revoked)
-	if remaining = t.Count(owner) - hidden; r.Except != nil {
-		remaining -= len(t.WithID(owner, *r.Except))
+}
+
+// DiscardsLateWrite reports whether a tombstone would discard a write of a string to a key that
+// does not exist. It is always false below apply level 2.
+func (tx *Tx) DiscardsLateWrite(key, value []byte) bool {
+	name := aliasString(key)
+	p := tx.store.sys.Policies.For(tx.db, name)
+	if p == nil || tx.Level() < 2 {
+		return false
 	}
-	return len(list), remaining
+
+	x := &tx.sessions
+	v := tx.store.seeds.readOwner(&p.Scope, StringValue(value), tx.Level(), x.owner[:0])
+	tx.work += v.work + sessionHashWork*int64(len(key))
+	return x.isLate(tx.store.sessions.find(p), name, session.IDOf(key), &v)
+}
+
+// RaiseLevel raises the apply level to at least the given one.
+func (tx *Tx) RaiseLevel(level int) {
+	before := tx.Level()
+	tx.ChangeSystem(func(s *System) { s.Level = max(s.Level, level) })
+	if before >= 2 || level < 2 || len(tx.store.sessions) == 0 {
+		return
+	}
+
+	// Level 2 counts more values as unreadable, so the existing keys must be read again.
+	tx.sessions.save()
+	for i := range tx.store.sessions {
+		tx.store.sessions[i].Rescan()
+	}
+	tx.MaintainSessions() // a small database is done at once
 }
 
 // EnforcePolicies applies the session policies to the keys that the current command has changed,
@@ -304,7 +342,7 @@ func (tx *Tx) MaintainSessions() {
 	defer x.reset()
 	for i, until := 0, tx.work+maintenanceWork; i < len(tables); i++ {
 		for t := &tables[i]; tx.work < until && (exceedsShare(tx.store, t, x.memoryLimit) || t.HasExpiredTombstone(tx.now)); {
-			t.DropTombstone(x.edit(1), tx.now)
+			t.DropTombstone(x.edit(1), tx.now, tx.Level())
 		}
 	}
 	for i, until := 0, tx.work+maintenanceWork; i < len(tables); i++ {

@@ -179,6 +179,7 @@ func (tx *Tx) PutShared(changes ...SharedChange) error {
 	}
 	tx.sessions.settle()
 	tx.sessions.save()
+	tx.sessions.resyncStandby(policies)
 	tx.undo.saveSystem(s.sys)
 	s.sys.Shared, s.sys.Users, s.sys.Policies, s.sessions = next, users, policies, s.sessions.with(policies)
 	return nil

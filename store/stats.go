@@ -31,7 +31,7 @@ const ttlSampleSize = 64
 func (s *Store) Stats(now int64) Stats {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	st := Stats{Databases: make([]DBStats, len(s.dbs)), UsedBytes: s.usage().total, Scripts: s.sys.Scripts, Sessions: s.sessions.stats()}
+	st := Stats{Databases: make([]DBStats, len(s.dbs)), UsedBytes: s.usage().total, Scripts: s.sys.Scripts, Sessions: s.sessions.stats(now)}
 	for i := range s.dbs {
 		keys := s.dbs[i].keys
 		st.Slabs.Add(keys.arena.Usage())

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 const (
@@ -35,7 +36,7 @@ func TestPromotedStandbyEnforcesPolicy(t *testing.T) {
 			a.login("bob", "revoked")
 			b.follow(a)
 			a.login("eve", "deleted", "overwritten")
-			a.expect("SESSION REVOKE web bob", `[$"ended" :1 $"remaining" :0 $"unreadable" :0]`)
+			a.expect("SESSION REVOKE web bob", `[$"ended" :1 $"remaining" :0 $"unreadable" :0 $"certain" :1]`)
 			a.login("bob", "revoked")
 			a.do("DEL sess:deleted")
 			a.do("SET sess:overwritten {}")
@@ -60,7 +61,7 @@ func TestPromotedStandbyEnforcesPolicy(t *testing.T) {
 					return testkit.Check(ttl > 3000 && ttl <= 3600, "the TTL is %d", ttl)
 				})
 			}
-			b.expect("SESSION REVOKE web ann", `[$"ended" :2 $"remaining" :0 $"unreadable" :0]`)
+			b.expect("SESSION REVOKE web ann", `[$"ended" :2 $"remaining" :0 $"unreadable" :0 $"certain" :1]`)
 			b.login("ann", "copied", "streamed", "new")
 			b.expect("KEYS *", `*[$"sess:new"]`)
 		})
@@ -88,7 +89,68 @@ func TestPromotionReportsMissingPolicy(t *testing.T) {
 	b.refuse(forcePromote, finding)
 	b.do("SESSION POLICY SET " + webPolicy)
 	b.do("STANDBY PROMOTE SINCE " + b.field("complete-until") + " IGNOREPREFLIGHT")
-	b.expect("SESSION REVOKE web ann", `[$"ended" :1 $"remaining" :0 $"unreadable" :0]`)
+	b.expect("SESSION REVOKE web ann", `[$"ended" :1 $"remaining" :0 $"unreadable" :0 $"certain" :1]`)
+}
+
+// A revocation is final across a switchover and a failback, whether it reached the standby in the
+// initial copy, in the stream, or only after the standby's policy had been corrected.
+func TestSwitchoverKeepsRevocations(t *testing.T) {
+	t.Parallel()
+	const policy = "SESSION POLICY SET web PREFIX sess: OWNER @json/user TOMBSTONE "
+	for _, name := range []string{"same policy", "policy corrected later"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, b := startSite(t, 1), startSite(t, 1)
+			a.do(policy + "1")
+			if name == "same policy" {
+				b.do(policy + "1")
+			} else {
+				b.do(policy + "0")
+			}
+			revoke := func(s *site, user string) {
+				s.login(user, user+"-revoked", user+"-logged-out")
+				s.do("SESSION REVOKE web " + user + " EXCEPT " + session.IDOf([]byte("sess:"+user+"-logged-out")).String())
+				s.do("DEL sess:" + user + "-logged-out")
+				s.do("SESSION REVOKE web " + user + "-blocked BLOCK 3600")
+				s.do("SESSION REVOKE web " + user + "-lifted BLOCK 3600")
+			}
+			check := func(s *site, users ...string) {
+				t.Helper()
+				s.do("SET ordinary-tombstones-have-expired 1 PX 2500")
+				s.waitReply("EXISTS ordinary-tombstones-have-expired", ":0")
+				for _, user := range users {
+					s.login(user, user+"-revoked", user+"-logged-out")
+					s.login(user+"-blocked", user+"-new")
+					s.expect(fmt.Sprintf("EXISTS sess:%s-revoked sess:%[1]s-logged-out sess:%[1]s-new", user), ":0")
+					s.login(user+"-lifted", user+"-lifted")
+					s.expect("EXISTS sess:"+user+"-lifted", ":1")
+				}
+			}
+
+			revoke(a, "copied")
+			b.follow(a)
+			revoke(a, "streamed")
+			a.do("SESSION REVOKE web streamed-lifted BLOCK 0")
+			b.waitCurrent()
+
+			// The standby misses this command, so its next sync has to lift the block.
+			b.operate("standby stop")
+			a.do("SESSION REVOKE web copied-lifted BLOCK 0")
+			b.follow(a)
+			if name != "same policy" {
+				b.refuse(promote, `policies ("web") differ from the source's`)
+				b.do(policy + "1")
+			}
+			b.operate(promote)
+			check(b, "copied", "streamed")
+
+			revoke(b, "later")
+			b.do("SESSION REVOKE web later-lifted BLOCK 0")
+			a.follow(b)
+			a.operate(promote)
+			check(a, "copied", "streamed", "later")
+		})
+	}
 }
 
 // A Redis replica receives every removal and every expire time that results from a policy.

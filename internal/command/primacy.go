@@ -84,16 +84,12 @@ func primacySet(sc *ScriptContext, args [][]byte) resp.Value {
 	if progress != nil {
 		progress.Version = 1
 		if old := sc.r.Import(); old != nil {
-			progress.Version = old.Version + importVersionGap
+			progress.Version = old.Version + store.ImportVersionGap
 		}
 		sc.tx.SetImport(progress)
 	}
 	return resp.OK
 }
-
-// importVersionGap separates the versions of a new import record from those of the previous one.
-// It exceeds the number of steps that can be in flight, each of which expects the next version.
-const importVersionGap = 1 << 32
 
 // hasData reports whether the store has any keys or function libraries.
 func (sc *ScriptContext) hasData() bool {

@@ -53,7 +53,7 @@ func SessionSpecs() []*Spec {
 		},
 		{
 			Name: "revoke", Arity: -4, Flags: FlagImplicitKeys, Complexity: "O(log N) for each session ended", Syntax: revokeSyntax,
-			Summary: "Ends up to 1,000 sessions of an owner. Returns the number ended, the number remaining, and the number of unreadable keys.", Secret: hideOwner,
+			Summary: "Ends up to 1,000 sessions of an owner. Returns the number ended, the number remaining, the number of unreadable keys, and whether the logout is certain.", Secret: hideOwner,
 			Do: Writes(parseRevocation, revokeSessions),
 		},
 		HelpSpec(container, container.Since),
@@ -245,20 +245,23 @@ func listSessions(r *store.Reader, op *session.Revocation) resp.Value {
 }
 
 func revokeSessions(tx *store.Tx, op *session.Revocation) resp.Value {
-	p, err := searchablePolicy(&tx.Reader, op.Policy, sessionRevokeName, acl.Write)
-	if err != nil {
+	if _, err := searchablePolicy(&tx.Reader, op.Policy, sessionRevokeName, acl.Write); err != nil {
 		return resp.Err(err)
 	}
-	ended, remaining := tx.RevokeSessions(op)
-	return RevokeReply(int64(ended), int64(remaining), tx.PolicyStats(p).Unreadable)
+	return RevokeReply(tx.RevokeSessions(op), tx.Level())
 }
 
-// RevokeReply returns the reply to SESSION REVOKE.
-func RevokeReply(ended, remaining, unreadable int64) resp.Value {
-	return resp.Map(
-		resp.BulkString("ended"), resp.Int(ended), resp.BulkString("remaining"), resp.Int(remaining),
-		resp.BulkString("unreadable"), resp.Int(unreadable),
-	)
+// RevokeReply returns the reply to SESSION REVOKE at the given apply level.
+func RevokeReply(r session.RevocationResult, level int) resp.Value {
+	fields := []resp.Value{
+		resp.BulkString("ended"), resp.Int(r.Ended),
+		resp.BulkString("remaining"), resp.Int(r.Remaining),
+		resp.BulkString("unreadable"), resp.Int(r.Unreadable),
+	}
+	if level >= 2 {
+		fields = append(fields, resp.BulkString("certain"), resp.Flag(r.Certain))
+	}
+	return resp.Map(fields...)
 }
 
 // dryRunHandler returns the handler for SESSION DRYRUN, which uses a frozen view except in a

@@ -37,9 +37,9 @@ func (m *memory) want(tb testing.TB, want, line string, more ...string) {
 	}
 }
 
-// revoked returns the reply to SESSION REVOKE if all keys are readable.
+// revoked returns the start of the reply to SESSION REVOKE if all keys are readable.
 func revoked(ended, remaining int) string {
-	return fmt.Sprintf("*6\r\n$5\r\nended\r\n:%d\r\n$9\r\nremaining\r\n:%d\r\n$10\r\nunreadable\r\n:0\r\n", ended, remaining)
+	return fmt.Sprintf("*8\r\n$5\r\nended\r\n:%d\r\n$9\r\nremaining\r\n:%d\r\n$10\r\nunreadable\r\n:0\r\n", ended, remaining)
 }
 
 func (m *memory) finishIndexing() {
@@ -153,6 +153,7 @@ func TestTombstonesStayWithinTheirShare(t *testing.T) {
 		m.want(t, "+OK", fmt.Sprintf("SET s:%d 7", i))
 		m.want(t, ":1", fmt.Sprintf("DEL s:%d", i))
 	}
+	m.finishIndexing() // the first drop makes room only for the marker that records it
 	if s := m.store.Stats(0).Sessions[0]; m.store.Used() > limit/10 || m.store.Used() < limit/11 || s.Tombstones+s.Dropped != logouts+2 {
 		t.Errorf("%d bytes are used: %+v", m.store.Used(), s)
 	}
@@ -184,7 +185,7 @@ func TestMemoryOfSessions(t *testing.T) {
 	m.want(t, "+OK", passportPolicy)
 	m.finishIndexing()
 	for user := range sessions/3 + 1 {
-		m.want(t, "*6", fmt.Sprint("SESSION REVOKE web ", user))
+		m.want(t, "*8", fmt.Sprint("SESSION REVOKE web ", user))
 	}
 	check("tombstone", 64)
 }

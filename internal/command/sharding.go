@@ -253,7 +253,7 @@ func isStageable(t *Table, in *slotmap.Incoming, e *Effect) bool {
 	return err == nil && slot != NoSlot && in.Table.At(slot).Shard == in.Source
 }
 
-// The names of the effects that a shard sends to its standby.
+// The names of the effects that a cluster sends only to its standby.
 const (
 	SlotMapEffect  = "HOLDFAST-SLOTMAP"  // carries the encoded slot map
 	SessionsEffect = "HOLDFAST-SESSIONS" // carries the records for store.Tx.StageSessions

@@ -225,7 +225,12 @@ func (op *setOp) checkExisting(tx *store.Tx) (reply resp.Value, done bool) {
 	if old != nil && old.Type() != store.TypeString && (op.flags&setGet != 0 || op.comparison.given()) {
 		return resp.Err(resp.ErrWrongType), true
 	}
-	switch met := op.meets(old) && op.comparison.holds(&tx.Reader, old); {
+
+	// The late write of an ended session appears to succeed even with XX. If it failed, some
+	// libraries would save the session under a new ID, which has no tombstone.
+	late := old == nil && op.flags&setExisting != 0 && tx.DiscardsLateWrite(op.key, op.value)
+
+	switch met := late || op.meets(old) && op.comparison.holds(&tx.Reader, old); {
 	case op.flags&setGet != 0:
 		return bulk(old), !met
 	case met:

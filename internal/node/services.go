@@ -66,7 +66,7 @@ func openServices(r *replica, cfg *Config, later *Node) (*services, error) {
 	options := discovery.NewOptions(r.settings, hub)
 	reconciler := clusterconf.New(clusterconf.Config{
 		Self: r.settings.Config().NodeID, Files: configuredValues(r.settings.Config(), r.configuredUsers),
-		Settings: r.settings, Store: r.state, Log: r.log,
+		Settings: r.settings, Store: r.state, Log: r.log, Now: r.fsm.Now,
 		System: r.members.System, Commit: later.configure, Reread: later.rereadFiles,
 	})
 	return &services{

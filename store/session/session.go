@@ -86,6 +86,16 @@ type Revocation struct {
 	Block *int64
 }
 
+// RevocationResult is the outcome of a Revocation.
+type RevocationResult struct {
+	Ended      int64
+	Remaining  int64 // selected sessions that did not fit in one batch
+	Unreadable int64 // see Stats
+	// Certain is set if none of the selected sessions is left or can be restored by a request in
+	// flight. It is never set below apply level 2.
+	Certain bool
+}
+
 // Selects reports whether the revocation applies to the owner's session with the given ID.
 func (r *Revocation) Selects(id ID) bool {
 	return (r.Only == nil || *r.Only == id) && (r.Except == nil || *r.Except != id)

@@ -30,8 +30,13 @@ type Stats struct {
 	Policy     *Policy
 	State      State
 	Sessions   int64
-	Unreadable int64 // keys that have no known owner and cannot be read
+	Unreadable int64 // keys whose owner cannot be read
 	Tombstones int64 // including blocks
+	// Incomplete is set while tombstones that would still be in effect are missing, because they
+	// were dropped or their sessions were flushed.
+	Incomplete bool
+	// Lockout is set while users appear to be locked out; see Activity. It is not replicated.
+	Lockout bool
 	Counts
 }
 
@@ -44,6 +49,7 @@ type Table struct {
 	State  State
 	Cursor uint64 // SCAN cursor of the first key that the scan has not visited
 	Counts
+	Activity Activity
 
 	byKey      index[wide]   // sessions; see Session.byKey
 	byOwner    index[wide]   // see Session.byOwner; empty if the policy has no OWNER
@@ -189,10 +195,17 @@ func (t *Table) Size() int64 {
 	return int64(wideBytes*(t.byKey.len()+t.byOwner.len())+narrowBytes*t.unreadable.len()) + t.TombstoneBytes()
 }
 
-// Stats returns the table's statistics.
-func (t *Table) Stats() Stats {
+// Stats returns the table's statistics at the given time (ms).
+func (t *Table) Stats(now int64) Stats {
+	markers := t.tombstones.rank(narrow{numMarkerIDs})
 	return Stats{
-		Policy: t.Policy, State: t.State, Counts: t.Counts,
-		Sessions: int64(t.byKey.len()), Unreadable: int64(t.unreadable.len()), Tombstones: int64(t.tombstones.len()),
+		Policy:     t.Policy,
+		State:      t.State,
+		Sessions:   int64(t.byKey.len()),
+		Unreadable: int64(t.unreadable.len()),
+		Tombstones: int64(t.tombstones.len() - markers),
+		Incomplete: t.Policy.Tombstone != 0 && now < t.gapEnd(),
+		Lockout:    t.Policy.Tombstone != 0 && t.Activity.suggestsLockout(now),
+		Counts:     t.Counts,
 	}
 }

@@ -49,6 +49,17 @@ func newTombstone(id uint64, owner Owner, c class, time int64) Tombstone {
 
 func (ts Tombstone) class() class { return class(ts[1] >> timeBits & (1<<classBits - 1)) }
 
+func (ts Tombstone) time() int64 { return int64(ts[1] & maxTime) }
+
+// owner returns an Owner whose first bits, the only ones that a tombstone holds, are those of ts.
+func (ts Tombstone) owner() Owner { return Owner{ts[1]} }
+
+// IsBlock reports whether ts blocks an owner.
+func (ts Tombstone) IsBlock() bool { return ts.class() == block && !ts.isMarker() }
+
+// Lifted returns the tombstone that lifts the block ts when it is merged into another table.
+func (ts Tombstone) Lifted() Tombstone { return newTombstone(ts[0], ts.owner(), block, 0) }
+
 func (ts Tombstone) sameOwner(o Tombstone) bool { return (ts[1]^o[1])>>(64-ownerBits) == 0 }
 
 // byAge returns the form that sorts by class and time.
@@ -56,16 +67,27 @@ func (ts Tombstone) byAge() narrow { return narrow{bits.RotateLeft64(ts[1], owne
 
 func fromAge(rec narrow) Tombstone { return Tombstone{rec[1], bits.RotateLeft64(rec[0], -ownerBits)} }
 
-// expireTime uses the policy's current setting, so that TOMBSTONE 0 ends a lockout at once.
-func (t *Table) expireTime(ts Tombstone) int64 {
+// lifetime returns how long (ms) a tombstone outlasts its time. It uses the policy's current
+// setting, so that TOMBSTONE 0 ends a lockout at once.
+func (t *Table) lifetime(c class) int64 {
 	seconds := t.Policy.Tombstone
 	switch {
-	case ts.class() == block:
+	case c == block:
 		seconds = 0
-	case ts.class() == revocation && seconds != 0:
+	case c == revocation && seconds != 0:
 		seconds = max(seconds, RevocationSeconds)
 	}
-	return int64(ts[1]&maxTime) + seconds*1000
+	return seconds * 1000
+}
+
+func (t *Table) expireTime(ts Tombstone) int64 { return ts.time() + t.lifetime(ts.class()) }
+
+func (t *Table) inEffect(ts Tombstone, now int64, level int) bool {
+	if now < t.expireTime(ts) {
+		return true
+	}
+	_, extended := t.extension(ts, now, level)
+	return extended
 }
 
 // find returns the tombstone with the given ID and owner.
@@ -76,17 +98,19 @@ func (t *Table) find(id uint64, owner Owner) (ts Tombstone, ok bool) {
 }
 
 // put adds a tombstone. It replaces the one with the same ID and owner, unless that would shorten a
-// revocation.
-func (t *Table) put(log *Log, id uint64, owner Owner, c class, time int64) {
+// revocation. It returns the tombstone that the table then holds.
+func (t *Table) put(log *Log, id uint64, owner Owner, c class, time int64) Tombstone {
 	ts := newTombstone(id, owner, c, time)
 	if old, ok := t.find(id, owner); ok {
 		if old.class() == revocation && t.expireTime(old) > t.expireTime(ts) {
-			return
+			return old
 		}
 		t.drop(log, old)
 	}
+
 	t.tombstones.add(&log.narrow, narrow(ts))
 	t.byAge.add(&log.narrow, ts.byAge())
+	return ts
 }
 
 func (t *Table) drop(log *Log, ts Tombstone) {
@@ -94,29 +118,38 @@ func (t *Table) drop(log *Log, ts Tombstone) {
 	t.byAge.delete(&log.narrow, ts.byAge())
 }
 
-// AddTombstone adds a tombstone for a key and an owner at the given time (ms), unless the policy
-// disables tombstones.
-func (t *Table) AddTombstone(log *Log, id TombstoneID, owner Owner, cause Cause, now int64) {
+// AddTombstone adds a tombstone for a key and an owner at the given time (ms) and returns it. ok is
+// false if the policy disables tombstones.
+func (t *Table) AddTombstone(log *Log, id TombstoneID, owner Owner, cause Cause, now int64) (ts Tombstone, ok bool) {
+	if t.Policy.Tombstone == 0 {
+		return ts, false
+	}
 	c := ordinary
 	if cause == Revoked {
 		c = revocation
 	}
-	if t.Policy.Tombstone != 0 {
-		t.put(log, uint64(id), owner, c, now)
-	}
+	return t.put(log, uint64(id), owner, c, now), true
+}
+
+// IsRevoked reports whether the key and the owner have a revocation's tombstone that is in effect
+// at the given time (ms).
+func (t *Table) IsRevoked(id TombstoneID, owner Owner, now int64) bool {
+	ts, ok := t.find(uint64(id), owner)
+	return ok && ts.class() == revocation && now < t.expireTime(ts)
 }
 
 // HasTombstone reports whether a tombstone for the key and the owner is in effect at the given time
-// (ms).
-func (t *Table) HasTombstone(id TombstoneID, owner Owner, now int64) bool {
+// (ms) and apply level.
+func (t *Table) HasTombstone(id TombstoneID, owner Owner, now int64, level int) bool {
 	ts, ok := t.find(uint64(id), owner)
-	return ok && now < t.expireTime(ts)
+	return ok && t.inEffect(ts, now, level)
 }
 
 // HasAnyTombstone is like HasTombstone for any owner. examined is the number of tombstones read.
-func (t *Table) HasAnyTombstone(id TombstoneID, now int64) (found bool, examined int) {
+func (t *Table) HasAnyTombstone(id TombstoneID, now int64, level int) (found bool, examined int) {
 	for ts := range t.TombstonesOf(id) {
-		if examined++; now < t.expireTime(ts) {
+		examined++
+		if t.inEffect(ts, now, level) {
 			return true, examined
 		}
 	}
@@ -130,32 +163,46 @@ func (t *Table) TombstonesOf(id TombstoneID) iter.Seq[Tombstone] {
 	}
 }
 
-// TombstonesIn yields all blocks, and the tombstones of the keys in the given slots.
+// TombstonesIn yields all blocks and markers, and the tombstones of the keys in the given slots.
 func (t *Table) TombstonesIn(slots slotmap.Set) iter.Seq[Tombstone] {
 	return func(yield func(Tombstone) bool) {
 		t.tombstones.ascend(narrow{}, func(rec narrow) bool {
 			ts := Tombstone(rec)
-			return ts.class() != block && !slots.Contains(int(rec[0]%slotmap.Count)) || yield(ts)
+			selected := ts.class() == block || ts.isMarker() || slots.Contains(int(rec[0]%slotmap.Count))
+			return !selected || yield(ts)
 		})
 	}
 }
 
-// MergeTombstone adds a tombstone or block from another shard, unless the table has one for the
-// same key and owner that lasts at least as long.
-func (t *Table) MergeTombstone(log *Log, ts Tombstone) {
-	owner := Owner{ts[1]} // only the first bits count
-	if old, ok := t.find(ts[0], owner); !ok || t.expireTime(old) < t.expireTime(ts) {
-		t.put(log, ts[0], owner, min(ts.class(), block), int64(ts[1]&maxTime))
+// MergeTombstone adds a tombstone or block from another cluster, unless the table has one for the
+// same key and owner that lasts at least as long. From apply level 2, the result of Lifted removes
+// the block.
+func (t *Table) MergeTombstone(log *Log, ts Tombstone, level int) {
+	old, ok := t.find(ts[0], ts.owner())
+	switch {
+	case level >= markerLevel && ts == ts.Lifted():
+		if ok {
+			t.drop(log, old)
+		}
+	case !ok || t.expireTime(old) < t.expireTime(ts):
+		t.put(log, ts[0], ts.owner(), min(ts.class(), block), ts.time())
 	}
 }
 
-// Block blocks an owner until the given time (ms), replacing any earlier block.
-func (t *Table) Block(log *Log, owner Owner, until int64) { t.put(log, owner[1], owner, block, until) }
+// Block blocks an owner until the given time (ms), replacing any earlier block, and returns the
+// block.
+func (t *Table) Block(log *Log, owner Owner, until int64) Tombstone {
+	return t.put(log, owner[1], owner, block, until)
+}
 
 // IsBlocked reports whether an owner is blocked at the given time (ms).
 func (t *Table) IsBlocked(owner Owner, now int64) bool {
 	_, anyBlocks := t.byAge.seek(newTombstone(0, Owner{}, block, 0).byAge()) // usually in the CPU cache
-	return anyBlocks && t.HasTombstone(TombstoneID(owner[1]), owner, now)
+	if !anyBlocks {
+		return false
+	}
+	ts, ok := t.find(owner[1], owner)
+	return ok && now < t.expireTime(ts)
 }
 
 // expired returns a tombstone that has expired by the given time (ms).
@@ -176,14 +223,31 @@ func (t *Table) HasExpiredTombstone(now int64) bool {
 
 // DropTombstone removes one tombstone, which must exist. If none has expired by the given time
 // (ms), it removes the oldest of the lowest class and counts it as dropped.
-func (t *Table) DropTombstone(log *Log, now int64) {
-	ts, ok := t.expired(now)
-	if !ok {
-		rec, _ := t.byAge.seek(narrow{})
-		ts = fromAge(rec)
-		t.Dropped++
+//
+// At apply level 2, it may add a tombstone in return: a revocation's tombstone for an expired one
+// whose owner has been revoked, or the marker of a gap. Repeated calls still empty the table.
+func (t *Table) DropTombstone(log *Log, now int64, level int) {
+	if ts, ok := t.expired(now); ok {
+		t.drop(log, ts)
+		if marker, extended := t.extension(ts, now, level); extended {
+			t.put(log, ts[0], ts.owner(), revocation, marker.time())
+		}
+		return
 	}
+
+	rec, _ := t.byAge.seek(narrow{})
+	ts := fromAge(rec)
 	t.drop(log, ts)
+	t.Dropped++
+
+	// No tombstone outlasts the gap's marker except a later block, and dropping that restores it.
+	if level >= markerLevel && ts[0] != gapID {
+		until := t.expireTime(ts)
+		if marker, extended := t.extension(ts, now, level); extended {
+			until = max(until, t.expireTime(marker))
+		}
+		t.markGap(log, until)
+	}
 }
 
 // TombstoneBytes returns the part of Size that tombstones and blocks use.

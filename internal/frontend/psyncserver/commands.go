@@ -110,7 +110,7 @@ func (w *writer) change(c *store.Change) {
 		w.libraries(c.Libraries[0], c.Libraries[1])
 	case store.ChangedSlotMap:
 		w.toStandby(command.SlotMapEffect, c.Text)
-	case store.StagedSessions:
+	case store.SessionRecords:
 		w.toStandby(command.SessionsEffect, c.Text)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/store"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // sendAll sends the view as an RDB file delimited by EOF marks. It reports whether field TTLs were
@@ -48,6 +49,9 @@ func (u *Server) writeFile(to io.Writer, view *store.Frozen, r *Request, seed st
 	for _, code := range sys.Scripts.All(store.ScriptLibrary) {
 		f.Library(code)
 	}
+	if r.FieldTTLs { // the replica is a standby cluster
+		writeTombstones(f, view.Sessions())
+	}
 	for db := 0; db < view.Databases() && !r.Functions; db++ {
 		if view.Len(db) == 0 {
 			continue
@@ -74,6 +78,26 @@ func (u *Server) writeFile(to io.Writer, view *store.Frozen, r *Request, seed st
 		}
 	}
 	return lost, f.Finish()
+}
+
+// tombstoneBatchBytes limits a batch of tombstones to what a standby applies in a few milliseconds.
+const tombstoneBatchBytes = 16 << 10
+
+// writeTombstones writes all tombstones and blocks. It writes a batch even if there are none, so
+// that a standby can tell this from a release that does not send them.
+func writeTombstones(f *rdb.File, view store.SessionView) {
+	var batch []byte
+	for record := range view.TombstoneRecords(slotmap.All()) {
+		if len(batch)+len(record) > tombstoneBatchBytes {
+			f.Tombstones(batch)
+			batch = batch[:0]
+		}
+		if f.Err() != nil {
+			return
+		}
+		batch = append(batch, record...)
+	}
+	f.Tombstones(batch)
 }
 
 // writeKey writes one key and reports whether its field TTLs were omitted.

@@ -32,6 +32,8 @@ type Config struct {
 	Store    *store.Store
 	Log      *slog.Logger
 
+	// Now returns the cluster time in ms.
+	Now func() int64
 	// System returns the system state as of the last command.Configure or later, or nil.
 	System func() *store.System
 	// Reread returns what the files specify now. It returns false if that is unknown.
@@ -180,8 +182,19 @@ func (r *Reconciler) reconcile(ctx context.Context, in *inputs) (settled bool, e
 	if err != nil {
 		return false, err
 	}
+	baseline := record.Baseline
 	record, edited := record.Report(r.cfg.Self, in.files.digests, in.cluster.digests(), in.members)
 	edited = slices.DeleteFunc(edited, func(item Item) bool { return in.files.saved[item] })
+
+	// An edit that is held back keeps its baseline, so it remains a difference in the status, and
+	// rolling the files forward again changes nothing.
+	for _, item := range r.heldBack(edited) {
+		record.Baseline.set(item, baseline[item])
+		edited = slices.DeleteFunc(edited, func(other Item) bool { return other == item })
+		r.cfg.Log.Warn("not applying a configuration change that would undo revocations or blocks; use SESSION POLICY to apply it anyway",
+			"setting", item.String())
+	}
+
 	op := r.cfg.Files.edits(edited)
 	if op.Version, op.Record = in.stored.Version, record.Encode(); op.Record == in.stored.Contents {
 		return true, nil
@@ -190,6 +203,21 @@ func (r *Reconciler) reconcile(ctx context.Context, in *inputs) (settled bool, e
 		r.cfg.Log.Info("applying configuration changes on which all nodes agree", "settings", join(edited))
 	}
 	return false, r.commit(ctx, op, r.cfg.Commit)
+}
+
+// heldBack returns the edits of session policies that would undo a revocation or a block. Files are
+// routinely rolled back for unrelated reasons, so only a command may do that.
+func (r *Reconciler) heldBack(edited []Item) (held []Item) {
+	for _, item := range edited {
+		if item.Directive != Policy {
+			continue
+		}
+		p := r.cfg.Store.Policies().Find(item.Name)
+		if p != nil && p.WeakenedBy(r.cfg.Files.Policies) && r.cfg.Store.HasRevocations(p, r.cfg.Now()) {
+			held = append(held, item)
+		}
+	}
+	return held
 }
 
 // commit executes op. If the cluster rejects it, commit tries again without the session policies,

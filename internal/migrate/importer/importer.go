@@ -342,7 +342,7 @@ func (m *Importer) check(ctx context.Context, master *respclient.Client) (string
 	target := preflight.Target{
 		ID: m.cfg.Cluster.ID(), Login: m.cfg.Settings.Config().MasterUser, Now: m.cfg.Log.Now,
 		Complete: m.state().Phase == primacy.Following, UsedMemory: m.cfg.Store.Used(),
-		Policies: m.cfg.Store.Policies().Names(),
+		Policies: m.cfg.Store.Policies(),
 	}
 	m.cfg.Log.View(0, func(r *store.Reader) {
 		settings := r.System().Settings

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/respclient"
+	"github.com/holdfast/holdfast/store/session"
 )
 
 // ClientNamePrefix is followed by the cluster ID in the name of an importer's connections.
@@ -31,7 +32,6 @@ var transientErrors = []string{"BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "
 type Target struct {
 	ID           string       // cluster ID
 	Users        []string     // names of the enabled ACL users
-	Policies     []string     // names of the session policies
 	MaxMemory    int64        // in bytes; 0 means unlimited
 	UsedMemory   int64        // size of the keys, as counted against MaxMemory
 	Complete     bool         // the copy is complete, so UsedMemory is the size of the data
@@ -39,7 +39,8 @@ type Target struct {
 	Now          func() int64 // returns cluster time in ms
 	// Login is the user that the cluster authenticates as on the source, or "" for the default
 	// user. It need not exist on the target, except for the default user, which clients share.
-	Login string
+	Login    string
+	Policies session.Policies
 }
 
 // Check compares the target with the source, to whose master c must be an authenticated connection.
@@ -120,11 +121,32 @@ func (k *checker) users(ctx context.Context) {
 
 // policies uses INFO, because permission to list the policies is also permission to delete them.
 func (k *checker) policies(info map[string]string) {
-	missing := slices.DeleteFunc(strings.Split(info["session_policies"], ","), func(name string) bool {
-		return name == "" || slices.Contains(k.target.Policies, name)
-	})
+	if info["session_policies"] == "" {
+		return
+	}
+	names := strings.Split(info["session_policies"], ",")
+	digests := strings.Split(info["session_policy_digests"], ",")
+	sendsRevocations := info["session_policy_digests"] != "" && len(digests) == len(names)
+	ownNames, ownDigests := k.target.Policies.Names(), k.target.Policies.RevocationDigests()
+
+	var missing, different []string
+	for i, name := range names {
+		switch own := slices.Index(ownNames, name); {
+		case own < 0:
+			missing = append(missing, name)
+		case sendsRevocations && digests[i] != ownDigests[own]:
+			different = append(different, name)
+		}
+	}
+
 	if len(missing) > 0 {
 		k.report("The source has session policies that this cluster lacks (%s), so they would no longer be enforced; create them here with SESSION POLICY SET.", list(missing))
+	}
+	if len(different) > 0 {
+		k.report("Session policies (%s) differ from the source's in their database, PREFIX, IDLENGTH, OWNER or TOMBSTONE, so revoked sessions could return; make them match with SESSION POLICY SET.", list(different))
+	}
+	if !sendsRevocations {
+		k.report("The source runs release 0.1.0, which does not replicate revocations and blocks; upgrade the source, or repeat them here after the promotion.")
 	}
 }
 

@@ -165,9 +165,9 @@ func (l *Link) handshake(ctx context.Context) error {
 // Position returns the position of the next command.
 func (l *Link) Position() Position { return l.at }
 
-// Copy reads the full sync and passes every key and function library to the callback, stopping at
-// the first error. A large collection is passed in several parts; see rdb.Stream.Split. A string or
-// a part may be at most limit bytes long.
+// Copy reads the full sync and passes every key, function library and batch of tombstones to the
+// callback, stopping at the first error. A large collection is passed in several parts; see
+// rdb.Stream.Split. A string or a part may be at most limit bytes long.
 func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
 	if err := l.client.SkipKeepalives(); err != nil {
 		return err
@@ -183,6 +183,7 @@ func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
 	mark, marked := strings.CutPrefix(size, "EOF:")
 	in := rdb.NewStream(l.client.Reader(), limit)
 	in.Split(partSize)
+	in.KeepTombstones()
 	for {
 		r, err := in.Next()
 		if errors.Is(err, io.EOF) {

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/primacy"
+	"github.com/holdfast/holdfast/store/slotmap"
 )
 
 // Flush returns the effects that delete all keys and function libraries.
@@ -143,6 +144,10 @@ type copier struct {
 	ctx       context.Context
 	session   *session
 	libraries librarySet // loaded by finish
+	// staleBlocks holds the records that lift this cluster's blocks, except for the blocks that the
+	// source has sent. It is nil until the source has sent tombstones.
+	staleBlocks map[string]bool
+
 	steps     []psyncclient.Step
 	stepSize  int // bytes in the last step
 	batchSize int // bytes in all steps
@@ -150,8 +155,11 @@ type copier struct {
 
 func (s *session) newCopier(ctx context.Context) *copier { return &copier{ctx: ctx, session: s} }
 
-// copyRecord copies a library, a key or one part of a key from the source.
+// copyRecord copies a library, tombstones, a key or one part of a key from the source.
 func (c *copier) copyRecord(r *rdb.Record) error {
+	if r.Tombstones != nil {
+		return c.copyTombstones(r.Tombstones)
+	}
 	if r.Library != nil {
 		return c.libraries.add(r.Library)
 	}
@@ -159,6 +167,39 @@ func (c *copier) copyRecord(r *rdb.Record) error {
 		c.session.keys++
 	}
 	return c.copyKey(r)
+}
+
+// copyTombstones merges a batch of the source's tombstones and blocks into this cluster's.
+func (c *copier) copyTombstones(records []byte) error {
+	if c.staleBlocks == nil {
+		c.staleBlocks = c.session.blocks()
+	}
+	for lift := range store.LiftingRecords(records) {
+		delete(c.staleBlocks, lift)
+	}
+
+	if len(records) == 0 {
+		return nil
+	}
+	c.beginStep(effect(0, command.SessionsEffect, records))
+	if len(c.steps) < batchSteps {
+		return nil
+	}
+	return c.flush()
+}
+
+// blocks returns the set of records that would lift this cluster's blocks.
+func (r *Replicator) blocks() map[string]bool {
+	view := r.cfg.Store.Freeze()
+	defer view.Release()
+
+	lifts := map[string]bool{}
+	for record := range view.Sessions().TombstoneRecords(slotmap.Set{}) {
+		for lift := range store.LiftingRecords(record) {
+			lifts[lift] = true
+		}
+	}
+	return lifts
 }
 
 // copyKey writes a key, or one part of a key. The key changes atomically with its last part.
@@ -195,7 +236,7 @@ func (c *copier) add(e command.Effect) error {
 		size += len(arg)
 	}
 	if n := len(c.steps); n == 0 || len(c.steps[n-1].Effects) == stepEffects || c.stepSize+size > stepBytes {
-		if n == batchSteps || c.batchSize+size > batchSteps*stepBytes {
+		if n >= batchSteps || c.batchSize+size > batchSteps*stepBytes {
 			if err := c.flush(); err != nil {
 				return err
 			}
@@ -222,10 +263,16 @@ func (c *copier) flush() error {
 }
 
 // finish completes a copy of the source that began at the given cluster time (ms), once its keys
-// have been flushed. It replaces the libraries, deletes the stale keys and updates the record.
+// have been flushed. It replaces the libraries, removes the stale blocks and keys, and updates the
+// record.
 func (c *copier) finish(began int64, stale func(k store.Record) bool) error {
 	if err := c.loadLibraries(); err != nil {
 		return err
+	}
+	for _, lift := range slices.Sorted(maps.Keys(c.staleBlocks)) {
+		if err := c.add(effect(0, command.SessionsEffect, []byte(lift))); err != nil {
+			return err
+		}
 	}
 	err := c.session.eachKey(func(k store.Record) error {
 		c.session.progress.Add(1)
@@ -379,6 +426,9 @@ func (r *Replicator) readAll(ctx context.Context, peer primacy.Peer, fn func(rec
 
 // check returns an error if a record cannot be imported. It adds a library to libraries.
 func (r *Replicator) check(rec *rdb.Record, libraries *librarySet) error {
+	if rec.Tombstones != nil {
+		return nil
+	}
 	if rec.Library == nil {
 		return r.commands(rec, func(command.Effect) error { return nil })
 	}

@@ -100,7 +100,7 @@ type target struct {
 	addr string
 	term uint64
 	// generation identifies an import record across its updates, because replacing the record adds
-	// 1<<32 to its version. When updates alone carry over into these bits, the session reconnects.
+	// store.ImportVersionGap to its version. When updates alone add as much, the session reconnects.
 	generation uint64
 }
 
@@ -165,7 +165,7 @@ func (r *Replicator) currentTarget() (target, error) {
 	case !r.cfg.Log.IsMaster():
 		return target{}, errInactive
 	default:
-		return target{state.Peer.Kind, state.Peer.Addr, r.cfg.Log.Term(), record.Version >> 32}, nil
+		return target{state.Peer.Kind, state.Peer.Addr, r.cfg.Log.Term(), record.Version / store.ImportVersionGap}, nil
 	}
 }
 

@@ -37,8 +37,10 @@ func (m *Monitor) Info() infoapi.Info {
 	if m.cfg.Roles.Role().Loading {
 		info.Loading = m.loading(&v)
 	}
-	if names := m.cfg.Store.Policies().Names(); len(names) > 0 { // for a standby's preflight check
-		info.Extra = append(info.Extra, config.Setting{Name: "session_policies", Value: strings.Join(names, ",")})
+	if policies := m.cfg.Store.Policies(); len(policies) > 0 { // for a standby's preflight check
+		info.Extra = append(info.Extra,
+			config.Setting{Name: "session_policies", Value: strings.Join(policies.Names(), ",")},
+			config.Setting{Name: "session_policy_digests", Value: strings.Join(policies.RevocationDigests(), ",")})
 	}
 	return info
 }

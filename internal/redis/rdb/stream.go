@@ -35,6 +35,9 @@ type Record struct {
 
 	Library   []byte   // source code of a function library; if set, all other fields are empty
 	Unchanged []uint64 // fingerprints of omitted keys; if set, all other fields are empty
+	// Tombstones is the argument of File.Tombstones. If it is not nil, all other fields are empty.
+	// See Stream.KeepTombstones.
+	Tombstones []byte
 }
 
 // Stream reads an RDB file or full sync from Redis 2.6 to 8.8 or Valkey 7 to 9. Its memory use is
@@ -46,6 +49,8 @@ type Stream struct {
 	maxSize int64
 	aux     map[string]string
 	err     error // error from the last call to Next
+
+	keepTombstones bool
 
 	partSize int // see Split
 	rest     remainder
@@ -170,7 +175,8 @@ func (s *Stream) next() (Record, error) {
 		case codeFreq:
 			r.Freq = int64(s.in.byte())
 		case codeAux:
-			if r.Unchanged = s.readAux(); r.Unchanged != nil {
+			s.readAux(&r)
+			if r.Unchanged != nil || r.Tombstones != nil {
 				return r, s.in.err
 			}
 		case codeSlotInfo, codeModuleAux, codeSizes:
@@ -295,9 +301,9 @@ func (s *Stream) readString() ([]byte, error) {
 	return bytes.Clone(text), nil
 }
 
-// readAux reads an auxiliary field. For an unchangedAux field it returns the key fingerprints.
-// Other fields are stored in s.aux, up to a fixed number, with long names and values truncated.
-func (s *Stream) readAux() (unchanged []uint64) {
+// readAux reads an auxiliary field. It stores Holdfast's extensions in r. Other fields are stored
+// in s.aux, up to a fixed number, with long names and values truncated.
+func (s *Stream) readAux(r *Record) {
 	const maxFields, maxLen = 64, 256
 	var pair [2][]byte
 	for i := range pair {
@@ -307,14 +313,16 @@ func (s *Stream) readAux() (unchanged []uint64) {
 		}
 		pair[i] = text
 	}
-	if string(pair[0]) == unchangedAux {
-		return parseFingerprints(pair[1])
-	}
-	if len(s.aux) < maxFields {
+
+	switch name := string(pair[0]); {
+	case name == unchangedAux:
+		r.Unchanged = parseFingerprints(pair[1])
+	case name == tombstonesAux && s.keepTombstones:
+		r.Tombstones = append([]byte{}, pair[1]...)
+	case len(s.aux) < maxFields:
 		short := func(b []byte) string { return string(b[:min(len(b), maxLen)]) }
 		s.aux[short(pair[0])] = short(pair[1])
 	}
-	return nil
 }
 
 // verifyChecksum reads the checksum and returns io.EOF if it matches. A checksum of 0 means that

@@ -65,7 +65,7 @@ func (m *Mesh) Gather(ctx context.Context, c *command.Call, u *acl.User) resp.Va
 		ended += sum(parts, "ended")
 		switch missing := describeMissing(parts); {
 		case missing == "" && c.Spec.IsWrite():
-			return command.RevokeReply(ended, sum(parts, "remaining"), sum(parts, "unreadable"))
+			return mergeRevocations(parts, ended)
 		case missing == "":
 			return mergeLists(parts)
 		case starting.Err() == nil || problem == "": // a round that was cut short blames healthy shards
@@ -154,6 +154,24 @@ func sum(parts []part, name string) (total int64) {
 		total += field(parts[i].reply, name).Int64()
 	}
 	return total
+}
+
+// mergeRevocations returns the reply to SESSION REVOKE, given the last round's answers and the
+// number of sessions that all rounds have ended. It is certain only if every shard is.
+func mergeRevocations(parts []part, ended int64) resp.Value {
+	result := session.RevocationResult{
+		Ended:      ended,
+		Remaining:  sum(parts, "remaining"),
+		Unreadable: sum(parts, "unreadable"),
+		Certain:    true,
+	}
+	for i := range parts {
+		// A shard that failed to answer serves no slots, or the round would have been repeated.
+		if parts[i].err == nil && field(parts[i].reply, "certain").Int64() != 1 {
+			result.Certain = false
+		}
+	}
+	return command.RevokeReply(result, command.SupportedLevel())
 }
 
 // mergeLists returns the oldest sessions of all shards. Two shards may list a migrating session.
