@@ -290,6 +290,13 @@ groups:
         annotations:
           summary: "Session policy {{ $labels.policy }} finds no owners, or cannot read many of its keys."
           runbook: holdfast runbook session-owners-not-found
+      - alert: HoldfastSessionLockout
+        expr: max by (job, policy) (holdfast_session_lockout) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Session policy {{ $labels.policy }} appears to lock users out. If so, set TOMBSTONE 0."
+          runbook: holdfast runbook session-lockout
       - alert: HoldfastSessionTombstonesDropped
         expr: max by (job, policy) (increase(holdfast_session_tombstones_dropped_total[10m])) > 0
         labels: {severity: warning}

@@ -729,6 +729,22 @@ tests:
               runbook: holdfast runbook session-owners-not-found
       - {eval_time: 43m, alertname: HoldfastSessionOwnersNotFound, exp_alerts: []}
 
+  - name: One session policy locks users out, which a node that has just restarted has not seen.
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_session_lockout{job="holdfast", instance="a", policy="php"}', values: '0x4 1x5'}
+      - {series: 'holdfast_session_lockout{job="holdfast", instance="b", policy="php"}', values: '0x10'}
+      - {series: 'holdfast_session_lockout{job="holdfast", instance="a", policy="web"}', values: '0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HoldfastSessionLockout, exp_alerts: []}
+      - eval_time: 9m
+        alertname: HoldfastSessionLockout
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, policy: php}
+            exp_annotations:
+              summary: "Session policy php appears to lock users out. If so, set TOMBSTONE 0."
+              runbook: holdfast runbook session-lockout
+
   - name: One session policy cannot read many keys and drops tombstones; another has a few locks.
     interval: 1m
     input_series:

@@ -19,6 +19,9 @@ type Policy struct {
 	Tombstones int64  `json:"tombstones"`
 	Blocked    int64  `json:"blocked"`
 	Dropped    int64  `json:"dropped"`
+	// Incomplete and Lockout are as in session.Stats.
+	Incomplete bool `json:"incomplete,omitempty"`
+	Lockout    bool `json:"lockout,omitempty"`
 }
 
 // DescribePolicies converts the store's statistics.
@@ -28,6 +31,7 @@ func DescribePolicies(stats []session.Stats) (list []Policy) {
 		list = append(list, Policy{
 			Name: s.Policy.Name, State: s.State.String(), Keys: s.Keys, Sessions: s.Sessions, Owners: s.Owners,
 			Unreadable: s.Unreadable, Tombstones: s.Tombstones, Blocked: s.Blocked, Dropped: s.Dropped,
+			Incomplete: s.Incomplete, Lockout: s.Lockout,
 		})
 	}
 	return list
@@ -48,6 +52,10 @@ func (p *Policy) condition() Condition {
 	switch {
 	case p.indexing():
 		return Condition{Unknown, "Indexing"}
+	case p.Lockout:
+		return Condition{Warning, "Logins discarded"}
+	case p.Incomplete:
+		return Condition{Warning, "Tombstones missing"}
 	case p.unreadable():
 		return Condition{Warning, "Unreadable keys"}
 	case p.ownerless():
@@ -64,14 +72,30 @@ func (c *Cluster) warnings() []Verdict {
 	list := append([]Verdict{}, c.configWarnings()...)
 	list = append(list, c.nodeSettingWarnings()...)
 	for i := range c.Policies {
-		switch p := &c.Policies[i]; {
-		case p.unreadable():
-			advice := fmt.Sprintf("Session policy %q cannot read the owner of %d of its %d keys. If those keys are sessions, they cannot be revoked.", p.Name, p.Unreadable, p.Keys)
-			list = append(list, Verdict{Healthy, advice, "session-owners-not-found"})
-		case p.ownerless():
-			advice := fmt.Sprintf("Keys match session policy %q, but none has an owner. If users are logged in, check the policy's OWNER path.", p.Name)
-			list = append(list, Verdict{Healthy, advice, "session-owners-not-found"})
-		}
+		list = append(list, c.Policies[i].warnings()...)
+	}
+	return list
+}
+
+func (p *Policy) warnings() (list []Verdict) {
+	warn := func(runbook, format string, args ...any) {
+		list = append(list, Verdict{Healthy, fmt.Sprintf(format, args...), runbook})
+	}
+
+	if p.Lockout {
+		warn("session-lockout", "Session policy %q appears to be locking users out, as happens if the application keeps the session ID at login. "+
+			"If users cannot log in again after a logout, repeat SESSION POLICY SET with TOMBSTONE 0.", p.Name)
+	}
+	if p.Incomplete {
+		warn("session-tombstones-dropped", "Session policy %q lacks some tombstones, because memory was short or sessions were flushed. "+
+			"Until those would have expired, a revocation is certain only with a block of at least a day.", p.Name)
+	}
+	switch {
+	case p.unreadable():
+		warn("session-owners-not-found", "Session policy %q cannot read the owner of %d of its %d keys. If those keys are sessions, they cannot be revoked.",
+			p.Name, p.Unreadable, p.Keys)
+	case p.ownerless():
+		warn("session-owners-not-found", "Keys match session policy %q, but none has an owner. If users are logged in, check the policy's OWNER path.", p.Name)
 	}
 	return list
 }

@@ -271,8 +271,9 @@ var families = []family{
 	perPolicy("holdfast_session_tombstones", "Number of tombstones of ended sessions, and of blocked owners.", func(p *session.Stats) float64 { return float64(p.Tombstones) }),
 	perPolicy("holdfast_session_indexing", "1 while the session policy is indexing existing keys, during which its counts are incomplete.", func(p *session.Stats) float64 { return boolValue(p.State == session.Indexing) }),
 	perPolicy("holdfast_session_writes_blocked_total", "Writes discarded because the session had a tombstone or its owner was blocked.", func(p *session.Stats) float64 { return float64(p.Blocked) }),
+	perPolicy("holdfast_session_lockout", "1 while the session policy's tombstones appear to be discarding logins, based on the last 30 to 60 minutes.", func(p *session.Stats) float64 { return boolValue(p.Lockout) }),
 	perPolicy("holdfast_session_tombstones_dropped_total", "Tombstones and blocks that were removed early because they exceeded their share of memory.", func(p *session.Stats) float64 { return float64(p.Dropped) }),
-	perPolicy("holdfast_session_unreadable_keys", "Number of matching keys that have no known owner and cannot be read.", func(p *session.Stats) float64 { return float64(p.Unreadable) }),
+	perPolicy("holdfast_session_unreadable_keys", "Number of matching keys whose owner cannot be read.", func(p *session.Stats) float64 { return float64(p.Unreadable) }),
 	{"holdfast_session_ended_total", "Sessions ended, by cause: deleted, overwritten, expired, maxage, maxperowner, revoked, evicted or flushed.", []string{"policy", "cause"}, func(s *sample, send func(float64, ...string)) {
 		for i := range s.store.Sessions {
 			p := &s.store.Sessions[i]
