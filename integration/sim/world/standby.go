@@ -20,7 +20,7 @@ import (
 )
 
 // standbyScenario is a standby pair with planned promotions, which clients see as one cluster.
-var standbyScenario = pairScenario("standby", []string{"register", "append", "bank", "queue", "stream", "lock", "digest"},
+var standbyScenario = pairScenario("standby", []string{"register", "append", "bank", "queue", "stream", "lock", "digest", "switchover"},
 	plannedPromotion, plannedPromotion, plannedPromotion, stoppedReplication, wanPartition, wanDelay)
 
 // disasterScenario adds forced promotions. They lose writes, which only the ledger can account for.
@@ -46,7 +46,7 @@ func pairScenario(name string, workloads []string, faults ...*fault) *scenario {
 }
 
 func pairWorkloads(names []string) (list []verify.Definition) {
-	for _, d := range verify.All() {
+	for _, d := range append(verify.All(), verify.Switchover()) {
 		if create := d.New; d.Name == "digest" {
 			d.New = func() verify.Workload { return unchecked{create()} } // digests are per cluster
 		}
@@ -72,7 +72,7 @@ type pair struct {
 }
 
 func (w *world) startPair() verify.Target {
-	p := &pair{world: w, primary: w.startCluster("a"), standby: w.startCluster("b")}
+	p := &pair{world: w, primary: w.startCluster("a", verify.StandbyPolicy), standby: w.startCluster("b", verify.StandbyPolicy)}
 	w.pair = p
 	distance := []time.Duration{0, 5 * time.Millisecond, 30 * time.Millisecond}[rand.N(3)]
 	for _, l := range p.wan() {
