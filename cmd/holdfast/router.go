@@ -16,7 +16,16 @@ import (
 )
 
 // slotMap returns the node's slot map, or nil if its cluster is not sharded.
-func (c *connection) slotMap(ctx context.Context) (m *slotmap.State, err error) {
+func (c *connection) slotMap(ctx context.Context) (*slotmap.State, error) {
+	info, err := c.shardInfo(ctx)
+	if info == nil {
+		return nil, err
+	}
+	return info.State, nil
+}
+
+// shardInfo returns the reply to SHARD INFO, or nil if the node cannot be part of a shard.
+func (c *connection) shardInfo(ctx context.Context) (info *mesh.Info, err error) {
 	// Check INFO first, so that the SHARD INFO permission is needed only in cluster mode.
 	reply, err := c.Do(ctx, "INFO", "cluster")
 	if err != nil || !bytes.Contains(reply.Bytes(), []byte("cluster_enabled:1")) {
@@ -28,11 +37,7 @@ func (c *connection) slotMap(ctx context.Context) (m *slotmap.State, err error) 
 	case err != nil:
 		return nil, err
 	}
-	info, err := mesh.ParseInfo(reply.Bytes())
-	if err != nil {
-		return nil, err
-	}
-	return info.State, nil
+	return mesh.ParseInfo(reply.Bytes())
 }
 
 // checkServing returns an error if m is the slot map of a cluster that cannot serve any keys.

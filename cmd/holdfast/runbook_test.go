@@ -31,6 +31,8 @@ func TestRunbookSearchFindsTheRightEntry(t *testing.T) {
 		"point in time":       "point-in-time-recovery",
 		"rolling upgrade":     "rolling-upgrade",
 		"disaster recovery":   "disaster-recovery",
+		"log a user out":      "log-a-user-out-now",
+		"stolen cookie":       "log-a-user-out-now",
 
 		"Split-Brain?":     "split-brain",
 		"the disk is full": "disk-full",

@@ -13,9 +13,9 @@ import (
 func (p program) sessionCommand() *cobra.Command {
 	return commandGroup(&cobra.Command{
 		Use:     "session",
-		Short:   "Find the session policy for an application",
-		Example: "  holdfast session discover --owner 42",
-	}, p.sessionDiscoverCommand())
+		Short:   "List or revoke a user's sessions, or find a session policy",
+		Example: "  holdfast session revoke --owner 42\n  holdfast session discover --owner 42",
+	}, p.sessionListCommand(), p.sessionRevokeCommand(), p.sessionDiscoverCommand())
 }
 
 func (p program) sessionDiscoverCommand() *cobra.Command {

@@ -82,6 +82,7 @@ func TestSecureGuideWithDebianPackage(t *testing.T) {
 	checkInstallation(t, w)
 	checkMetricsPort(t, w)
 	checkPermissions(t, s, application)
+	checkLogout(t, s, w, application)
 	checkBastion(t, w)
 	s.StartClients(t, libraries, s.System.Sentinels(), application)
 
@@ -231,6 +232,25 @@ func checkPermissions(t testing.TB, s *clientlib.Scenario, app deployment.Creden
 		if (err == nil) != (k.wantErr == "") || err != nil && !strings.Contains(err.Error(), k.wantErr) {
 			t.Errorf("%s as %q: got error %v, want %q", k.command, k.login.User, err, k.wantErr)
 		}
+	}
+}
+
+// checkLogout logs a user out as the application does, and then with the guide's commands.
+func checkLogout(t testing.TB, s *clientlib.Scenario, w *workstation, app deployment.Credentials) {
+	t.Helper()
+	m := s.System.Machines[s.System.WaitMaster(t, -1)]
+	if _, err := m.Query(strings.Fields("SESSION POLICY SET web PREFIX logout: OWNER @json TOMBSTONE 86400")...); err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range []string{"MSET logout:a 7 logout:b 42", "SESSION LIST web 7", "SESSION REVOKE web 7"} {
+		if _, err := app.Query(m.Data, app.Data, strings.Fields(command)...); err != nil {
+			t.Errorf("%s as the application: %v", command, err)
+		}
+	}
+
+	out := w.step(t, "Log a user out")
+	if !strings.Contains(out, "web: sessions ended: 1") || !strings.Contains(out, "web: sessions ended: 0") {
+		t.Errorf("the guide's commands printed %q, want one logout and one repetition", out)
 	}
 }
 

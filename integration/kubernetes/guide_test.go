@@ -44,6 +44,8 @@ func testPlainClient(r *release) {
 			r.t.Fatalf("a pod rejected a write: %s", failure)
 		}
 	}
+
+	r.run(r.section("Log a user out", 2)[0].text) // fails unless the logout is certain
 }
 
 // The cluster grows, shrinks, grows onto its old volumes and is rolled back, all without restarting

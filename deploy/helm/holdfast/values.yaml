@@ -35,7 +35,8 @@ users:
     existingSecret: ""
     # Secret keys with the accepted passwords. List two while changing the password.
     passwordKeys: [password]
-    rules: ~* &* +@all -@admin -@dangerous +info +role +keys +restore
+    # The last two rules let the application list a user's sessions and log the user out.
+    rules: ~* &* +@all -@admin -@dangerous +info +role +keys +restore +session|list +session|revoke
 
 # Session policies by name; see docs/guides/session-policies.md.
 sessionPolicies: {}

@@ -50,6 +50,8 @@ type NodeStatus struct {
 	Keys, Bytes int64
 	Problem     string            // why the last attempt at the outgoing migration failed
 	BrokenLinks map[string]string // why the node cannot use its link, by shard ID
+	// PoliciesDiffer is set if another shard last reported different session policies.
+	PoliciesDiffer bool
 }
 
 // ParseInfo parses an encoded Info or Report.
@@ -102,12 +104,18 @@ func (m *Mesh) info() *Info {
 		Now:        m.cfg.Cluster.Now(), Bytes: m.cfg.Store.Used(), Problem: *m.problem.Load(), BrokenLinks: map[string]string{},
 	}
 	m.cfg.Store.View(0, 0, func(r *store.Reader) { status.Keys = int64(r.Len()) })
+
+	report := m.newReport(&v)
 	for id, l := range *m.links.Load() {
-		if err := l.status.Load().err; err != nil {
-			status.BrokenLinks[id] = err.Error()
+		peer := l.status.Load()
+		if peer.err != nil {
+			status.BrokenLinks[id] = peer.err.Error()
+		}
+		if peer.report != nil && peer.report.Digests.Policies != report.Digests.Policies {
+			status.PoliciesDiffer = true
 		}
 	}
-	return &Info{Report: m.newReport(&v), Self: v.Self, Status: status}
+	return &Info{Report: report, Self: v.Self, Status: status}
 }
 
 // Digests identifies the replicated state that must be the same on all shards.

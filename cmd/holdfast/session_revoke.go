@@ -1,0 +1,157 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast/holdfast/store/session"
+)
+
+// revoker implements "holdfast session revoke".
+type revoker struct {
+	sessionClient
+	block time.Duration
+
+	// ended counts the sessions by policy. It has an entry for each policy that has acknowledged a
+	// revocation, and misses the sessions of a revocation whose reply was lost.
+	ended map[string]int64
+}
+
+func (p program) sessionRevokeCommand() *cobra.Command {
+	r := &revoker{ended: map[string]int64{}}
+	cmd := &cobra.Command{
+		Use:   "revoke --owner USER",
+		Short: "Log a user out everywhere",
+		Long: `End all sessions of a user, on all shards, and discard the user's new logins for the
+duration of --block. The command works on any node, waits for a failover to finish, and
+is safe to repeat.
+
+The exit code is 0 only if the user certainly has no session left, and no request in
+flight can restore one. That is also true of a user who had no session, so read the
+output if you may have mistyped the owner. Otherwise, the output says what to do.`,
+		Example: `  holdfast session revoke --owner 42
+  holdfast session revoke --owner ann@example.com --policy web --block 24h
+  holdfast session revoke --owner 42 --block 0`,
+	}
+	r.attach(p, cmd, r.revoke)
+	cmd.Flags().DurationVar(&r.block, "block", time.Hour, "discard new logins for `DURATION`; 0 lifts a block")
+	return cmd
+}
+
+func (r *revoker) revoke(ctx context.Context) error {
+	if r.block < 0 || r.block > session.MaxSeconds*time.Second || r.block%time.Second != 0 {
+		return usagef("--block must be a whole number of seconds, from 0 to ten years")
+	}
+
+	started := time.Now()
+	tasks, err := r.run(ctx, r.revokeAll)
+	certain := r.printPolicies(tasks) && err == nil
+
+	switch {
+	case len(r.ended) == 0:
+	case r.block == 0:
+		fmt.Fprintln(r.program.stdout, "Logins are not blocked.")
+	default:
+		until := started.Add(r.block).UTC().Format(time.RFC3339)
+		fmt.Fprintf(r.program.stdout, "Logins are blocked until at least %s. To lift the block, repeat the command with --block 0.\n", until)
+	}
+
+	switch {
+	case err != nil:
+		return fmt.Errorf("THE USER MAY STILL BE LOGGED IN: %w", err)
+	case !certain:
+		fmt.Fprintln(r.program.stdout, "THE USER MAY STILL BE LOGGED IN, for the reasons above.")
+		return exitError(exitFailed)
+	case r.totalEnded() == 0:
+		fmt.Fprintln(r.program.stdout, "NO SESSION WAS ENDED, because this owner has none.\n"+noSessionsAdvice)
+	default:
+		policies := slices.Sorted(maps.Keys(r.ended))
+		fmt.Fprintf(r.program.stdout, "The user is logged out of: %s\n", strings.Join(policies, ", "))
+	}
+	return nil
+}
+
+func (r *revoker) totalEnded() (total int64) {
+	for _, n := range r.ended {
+		total += n
+	}
+	return total
+}
+
+// printPolicies prints the outcome for each policy, and reports whether all of them succeeded.
+func (r *revoker) printPolicies(tasks []*policyTask) (certain bool) {
+	certain = true
+	for _, task := range tasks {
+		if ended, revoked := r.ended[task.name]; revoked {
+			fmt.Fprintf(r.program.stdout, "%s: sessions ended: %d\n", task.name, ended)
+		}
+		if task.lacksOwner() {
+			fmt.Fprintf(r.program.stdout, "%s: %s\n", task.name, skippedPolicy)
+		}
+		if err := task.problem(); err != nil {
+			fmt.Fprintf(r.program.stdout, "%s: NOT CERTAIN: %v\n", task.name, err)
+			certain = false
+		}
+	}
+	return certain
+}
+
+// revokeAll ends the owner's sessions under one policy, and returns nil if the logout is certain.
+func (r *revoker) revokeAll(ctx context.Context, task *policyTask) error {
+	seconds := strconv.FormatInt(int64(r.block/time.Second), 10)
+	for {
+		reply, err := r.do(ctx, "SESSION", "REVOKE", task.name, r.owner, "BLOCK", seconds)
+		if err != nil {
+			return err
+		}
+
+		result := fieldsOf(reply)
+		r.ended[task.name] += result.number("ended")
+		switch {
+		case result.number("remaining") > 0:
+			task.err = pendingf("sessions remaining: %d; repeat this command", result.number("remaining"))
+		case result.number("certain") == 1:
+			return nil
+		default:
+			return explainUncertainty(result, task.settings, r.block)
+		}
+	}
+}
+
+// explainUncertainty returns why a revocation that has left no session is not certain. policy is
+// nil if the policy's settings are unavailable. They come from one shard, whereas result covers all.
+func explainUncertainty(result, policy fields, block time.Duration) error {
+	const (
+		day     = session.RevocationSeconds * time.Second
+		restore = "a request in flight can restore a session once the block ends; repeat this command with --block 24h"
+	)
+	_, reported := result["certain"]
+
+	switch {
+	case result.number("unreadable") > 0:
+		return finalf(`unreadable keys: %d; any of them may be a session of this user, so see "holdfast runbook session-owners-not-found"`,
+			result.number("unreadable"))
+	case !reported:
+		return finalf("the cluster is below apply level 2 and cannot confirm a logout; finish upgrading all nodes, and repeat this command")
+	case policy == nil:
+	case policy.text("state") != "ready":
+		return pendingf("the policy's state is still %s; repeat this command", policy.text("state"))
+	case block >= day: // makes up for missing tombstones
+	case policy.number("tombstone") == 0:
+		return finalf("the policy has TOMBSTONE 0, so %s", restore)
+	case policy.number("dropped") > 0:
+		return finalf("tombstones were dropped to save memory, so %s", restore)
+	}
+
+	if block >= day {
+		return pendingf("the policy is not ready on every shard; repeat this command")
+	}
+	return pendingf("the policy is not ready on every shard, or lacks some tombstones, so %s", restore)
+}
