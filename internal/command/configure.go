@@ -71,6 +71,19 @@ func (c *Configure) Args() []string {
 	return args
 }
 
+// ParseConfigure is the inverse of Configure.Args.
+func ParseConfigure(args []string) (*Configure, error) {
+	if len(args) < 3 || args[0] != configureName {
+		return nil, resp.ErrSyntax
+	}
+
+	raw := make([][]byte, len(args))
+	for i, arg := range args {
+		raw[i] = []byte(arg)
+	}
+	return parseConfigure(raw)
+}
+
 func parseConfigure(args [][]byte) (*Configure, error) {
 	version, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil || len(args)%3 != 0 {

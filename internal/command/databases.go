@@ -18,7 +18,7 @@ func databaseSpecs() []*Spec {
 		},
 		{
 			Name: "flushdb", Arity: -1, Flags: FlagFlushes, Since: "1.0.0", Tips: allShards("all_succeeded"), Complexity: flushing,
-			Summary: "Deletes every key in the selected database.", Syntax: "[ASYNC | SYNC]",
+			Summary: "Deletes every key in the selected database.", Syntax: "[ASYNC | SYNC]", Audit: Audit{Describe: describeFlushDB},
 			Do: Writes(parseFlushMode(1, resp.ErrSyntax), func(tx *store.Tx, _ none) resp.Value {
 				tx.Flush(tx.DB())
 				return resp.OK
@@ -26,7 +26,7 @@ func databaseSpecs() []*Spec {
 		},
 		{
 			Name: "flushall", Arity: -1, Flags: FlagFlushes, Since: "1.0.0", Tips: allShards("all_succeeded"), Complexity: flushing,
-			Summary: "Deletes every key in every database.", Syntax: "[ASYNC | SYNC]",
+			Summary: "Deletes every key in every database.", Syntax: "[ASYNC | SYNC]", Audit: Audit{Describe: describeFlushAll},
 			Do: Writes(parseFlushMode(1, resp.ErrSyntax), func(tx *store.Tx, _ none) resp.Value {
 				tx.FlushAll()
 				return resp.OK
@@ -34,7 +34,7 @@ func databaseSpecs() []*Spec {
 		},
 		{
 			Name: "swapdb", Arity: 3, Flags: FlagFast, Since: "4.0.0", Complexity: "O(1)",
-			Summary: "Swaps the contents of two databases.", Syntax: "index1 index2",
+			Summary: "Swaps the contents of two databases.", Syntax: "index1 index2", Audit: Audit{Describe: describeSwap},
 			Do:           Writes(parseSwap, swap),
 			ClusterCheck: func([][]byte) error { return resp.ErrClusterSwap },
 		},

@@ -38,7 +38,7 @@ func (x *scripting) functionSpecs() []*Spec {
 		return &Spec{
 			Name: name, Arity: arity, Flags: flags | FlagNoScript, Since: "7.0.0", Complexity: "O(N) in the number of functions",
 			Tips:    allShards("all_succeeded"),
-			Summary: summary, Syntax: syntax, Do: do,
+			Summary: summary, Syntax: syntax, Do: do, Audit: Audit{Always: true},
 		}
 	}
 	reads := func(name string, arity int, tips []string, summary, syntax string, do Handler) *Spec {
@@ -51,7 +51,7 @@ func (x *scripting) functionSpecs() []*Spec {
 		"Returns the number of loaded libraries and functions.", "", Reads(parseNone, functionStats))
 	stats.Flags |= FlagAllowBusy
 	functions.Sub = []*Spec{
-		writes("delete", 3, 0, "Deletes a library and its functions.", "library-name", Writes(parseSubKey, deleteLibrary)),
+		writes("delete", 3, 0, "Deletes a library and its functions.", "library-name", Writes(parseSubKey, deleteLibrary)).DescribedBy(DescribeArguments),
 		reads("dump", 2, nil, "Serializes all libraries for FUNCTION RESTORE, in a Redis-compatible format.", "", Reads(parseNone, dumpFunctions)),
 		writes("flush", -2, 0, "Removes every library.", "[ASYNC | SYNC]",
 			Writes(parseFlushMode(2, resp.ErrFunctionFlush), func(tx *store.Tx, _ none) resp.Value {
@@ -63,7 +63,7 @@ func (x *scripting) functionSpecs() []*Spec {
 		reads("list", -2, []string{"nondeterministic_output_order"}, "Lists the loaded libraries and their functions.", "[LIBRARYNAME library-name-pattern] [WITHCODE]",
 			x.functionList()),
 		writes("load", -3, FlagDenyOOM, "Loads a function library from source code.", "[REPLACE] function-code",
-			Writes(parseFunctionLoad, x.loadLibrary)),
+			Writes(parseFunctionLoad, x.loadLibrary)).DescribedBy(describeLoadedLibrary),
 		writes("restore", -3, FlagDenyOOM, "Loads libraries from a FUNCTION DUMP payload produced by Holdfast or Redis.",
 			"serialized-value [FLUSH | APPEND | REPLACE]",
 			Writes(parseFunctionRestore, x.restoreFunctions)),

@@ -19,7 +19,7 @@ func dumpSpecs() []*Spec {
 			Do: Reads(parseKey, dump),
 		},
 		{
-			Name: "restore", Arity: -4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0",
+			Name: "restore", Arity: -4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0", Audit: Audit{Never: true},
 			Complexity: "O(N) in the size of the value",
 			Summary: "Creates a key from a DUMP payload produced by Holdfast or Redis. " +
 				"APPEND and SINCE are Holdfast extensions: APPEND adds a stream payload to an existing stream, and SINCE sets the session's start time if the command begins a session.",

@@ -15,7 +15,7 @@ import (
 func scanSpecs() []*Spec {
 	return []*Spec{
 		{
-			Name: "keys", Arity: 2, Since: "1.0.0", Complexity: "O(N) in the number of keys in the database",
+			Name: "keys", Arity: 2, Audit: Audit{Never: true}, Since: "1.0.0", Complexity: "O(N) in the number of keys in the database",
 			Tips:    []string{"request_policy:all_shards", "nondeterministic_output_order"},
 			Summary: "Lists all keys that match a glob-style pattern.", Syntax: "pattern",
 			Do: keysHandler(),

@@ -20,13 +20,13 @@ func SortSpecs() []*Spec {
 	target := Keys{Flags: KeyOW | KeyUpdate, Search: sortOption("store")}
 	return grouped("generic",
 		&Spec{
-			Name: "sort", Arity: -2, Flags: FlagDenyOOM | FlagMovableKeys, Keys: []Keys{source, derived, target}, Since: "1.0.0",
+			Name: "sort", Arity: -2, Flags: FlagDenyOOM | FlagMovableKeys, Keys: []Keys{source, derived, target}, Since: "1.0.0", Audit: Audit{Never: true},
 			Complexity: complexity, Summary: "Sorts the elements of a list, set or sorted set and returns or stores them.",
 			Syntax: syntax + " [STORE destination]",
 			Do:     Writes(parseSort, sortInto), ClusterCheck: checkSortCluster,
 		},
 		&Spec{
-			Name: "sort_ro", Arity: -2, Flags: FlagMovableKeys, Keys: []Keys{source, derived}, Since: "7.0.0",
+			Name: "sort_ro", Arity: -2, Flags: FlagMovableKeys, Keys: []Keys{source, derived}, Since: "7.0.0", Audit: Audit{Never: true},
 			Complexity: complexity, Summary: "Sorts the elements of a list, set or sorted set without storing them.",
 			Syntax: syntax,
 			Do:     Reads(parseSortRead, sortRead), ClusterCheck: checkSortCluster,

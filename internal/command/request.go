@@ -84,6 +84,9 @@ type Batch struct {
 	Abandoned func() bool
 	// Origin is the ID of the local connection that submitted the batch, or 0 if there is none.
 	Origin int64
+	// Client is the address under which the audit trail lists the commands that the batch's scripts
+	// call. It may be empty if there are no scripts, and is never modified.
+	Client []byte
 	// Resubmitted is set if the local Proposer has rejected the requests, so that they must wait
 	// for the next master.
 	Resubmitted bool

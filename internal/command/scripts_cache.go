@@ -30,7 +30,7 @@ func (x *scripting) cacheSpecs() []*Spec {
 		},
 		{
 			Name: "flush", Arity: -2, Flags: FlagNoScript, Since: "2.6.0", Complexity: "O(1)", Tips: allNodesTips(),
-			Summary: "Empties the script cache.", Syntax: "[ASYNC | SYNC]",
+			Summary: "Empties the script cache.", Syntax: "[ASYNC | SYNC]", Audit: Audit{Always: true},
 			Do: Replicates(parseFlushMode(2, resp.ErrScriptFlush), func(tx *store.Tx, _ none) resp.Value {
 				tx.DropScripts(store.ScriptLoaded, store.ScriptRecent)
 				return resp.OK

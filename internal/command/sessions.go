@@ -40,21 +40,22 @@ func SessionSpecs() []*Spec {
 			Summary: "Sets a session policy for the selected database, deletes a policy, or lists all policies.",
 			Syntax:  "<SET name " + scope + " TOMBSTONE seconds [MAXAGE seconds] [MAXPEROWNER count] [TOUCHAFTER seconds] | DEL name | LIST>",
 			Do:      Replicates(parsePolicyCommand, func(tx *store.Tx, run policyCommand) resp.Value { return run(tx) }),
+			Audit:   Audit{Skip: listsPolicies, Describe: describePolicyCommand},
 		},
 		{
 			Name: "dryrun", Arity: -4, Complexity: "O(N) in the size of the database", Syntax: scope,
 			Summary: "Counts the existing keys that would have an owner, be anonymous or be unreadable under a policy.",
-			Do:      dryRunHandler(),
+			Do:      dryRunHandler(), Audit: Audit{Never: true},
 		},
 		{
 			Name: "list", Arity: 4, Flags: FlagImplicitKeys, Complexity: "O(log N), plus O(1) for each session returned", Syntax: "name owner",
 			Summary: "Lists up to 1,000 sessions of an owner, oldest first.", Secret: hideOwner,
-			Do: Reads(parseRevocation, listSessions),
+			Do: Reads(parseRevocation, listSessions), Audit: Audit{Never: true},
 		},
 		{
 			Name: "revoke", Arity: -4, Flags: FlagImplicitKeys, Complexity: "O(log N) for each session ended", Syntax: revokeSyntax,
 			Summary: "Ends up to 1,000 sessions of an owner. Returns the number ended, the number remaining, the number of unreadable keys, and whether the logout is certain.", Secret: hideOwner,
-			Do: Writes(parseRevocation, revokeSessions),
+			Do: Writes(parseRevocation, revokeSessions), Audit: Audit{Describe: describeRevocation},
 		},
 		HelpSpec(container, container.Since),
 	}

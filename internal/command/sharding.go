@@ -60,6 +60,7 @@ func ShardSpecs() []*Spec {
 		Name: "stage", Arity: -6, Complexity: "The total cost of the embedded commands", Secret: hideFrom(5),
 		Summary: "Applies a step of an incoming slot migration.",
 		Syntax:  "cluster stream step sessions [db count arg [arg ...] ...]",
+		Audit:   Audit{Relayed: true},
 	}
 	stage.Do = Writes(parseStage, func(tx *store.Tx, op stageOp) resp.Value { return applyStage(tx, stage, &op) })
 	return []*Spec{
@@ -68,17 +69,18 @@ func ShardSpecs() []*Spec {
 			Name: "change", Arity: 5, Complexity: "O(N) in the number of slot ranges", Syntax: "cluster event json",
 			Summary: "Applies an event to the slot map, and returns the new map.", Do: Writes(parseShardChange, changeShard),
 			NamesServer: func(args [][]byte) bool { return !slotmap.SentByShards(args[3]) },
+			Audit:       Audit{Describe: describeShardChange},
 		},
 		{
 			Name: "list", Arity: 4, Complexity: "As for SESSION LIST", Syntax: "name owner", Secret: hideFrom(3),
-			Summary: "Executes SESSION LIST on this shard only.",
+			Summary: "Executes SESSION LIST on this shard only.", Audit: Audit{Never: true},
 			Do: Reads(parseRevocation, func(r *store.Reader, op *session.Revocation) resp.Value {
 				return onThisShard(r, func() resp.Value { return listSessions(r, op) })
 			}),
 		},
 		{
 			Name: "revoke", Arity: -4, Complexity: "As for SESSION REVOKE", Syntax: revokeSyntax, Secret: hideFrom(3),
-			Summary: "Executes SESSION REVOKE on this shard only.",
+			Summary: "Executes SESSION REVOKE on this shard only.", Audit: Audit{Relayed: true, Describe: describeRevocation},
 			Do: Writes(parseRevocation, func(tx *store.Tx, op *session.Revocation) resp.Value {
 				return onThisShard(&tx.Reader, func() resp.Value { return revokeSessions(tx, op) })
 			}),

@@ -156,16 +156,19 @@ type Spec struct {
 	NamesServer func(args [][]byte) bool
 	// Secret, if not nil, reports whether argument i may be a password and must be redacted.
 	Secret func(args [][]byte, i int) bool
+	// Audit specifies whether and how the command appears in the audit trail.
+	Audit Audit
 
 	// Level is the apply level that introduced the command, or 0 if the command has always existed.
 	// While the cluster is below that level, the command is rejected, even in scripts, because some
 	// nodes may not support it.
 	Level int
 
-	table  *Table           // set by Join
-	acl    acl.Command      // set by Join
-	parent *Spec            // set by Join
-	subs   map[string]*Spec // the specs in Sub, keyed by name; set by Join
+	table   *Table           // set by Join
+	acl     acl.Command      // set by Join
+	audited bool             // set by Join
+	parent  *Spec            // set by Join
+	subs    map[string]*Spec // the specs in Sub, keyed by name; set by Join
 	// replies returns the command's entries for COMMAND INFO and COMMAND DOCS. They are built once
 	// and shared, because a single short request can ask for them thousands of times. It is set by
 	// Join.

@@ -70,6 +70,7 @@ func (t *Table) register(s *Spec) []error {
 	s.table = t
 	s.replies = sync.OnceValues(func() (info, docs resp.Value) { return s.info().AtMost(0), s.docs().AtMost(0) })
 	s.acl = acl.Lookup(name)
+	s.audited = s.needsAudit()
 	if err := s.validate(); err != nil {
 		errs = append(errs, fmt.Errorf("command %s: %w", name, err))
 	}

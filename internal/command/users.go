@@ -26,13 +26,13 @@ func ACLSetUser() *Spec {
 	s := userSpec("setuser", "username [rule [rule ...]]", "Creates a user or changes its ACL rules.",
 		"O(N) in the number of rules", do)
 	s.Secret = func([][]byte, int) bool { return true }
-	return s
+	return s.DescribedBy(DescribeSetUser)
 }
 
 // ACLDelUser returns the ACL DELUSER subcommand.
 func ACLDelUser() *Spec {
 	return userSpec("deluser", "username [username ...]", "Deletes the specified users.", "O(N) in the number of users",
-		Replicates(parseDelUser, delUser))
+		Replicates(parseDelUser, delUser)).DescribedBy(DescribeDelUser)
 }
 
 // allChannelsIfNew is an internal SETUSER rule that grants access to all channels, but only if the

@@ -36,11 +36,14 @@ const (
 	ErrLibraryPattern    = Error("ERR library name argument was not given")
 )
 
+// ScriptDenialPrefix starts the error for a call that the user of a script may not make.
+const ScriptDenialPrefix = "ERR ACL failure in script: "
+
 // DeniedInScript converts a NOPERM error to the error that a script receives. It returns other
 // errors unchanged.
 func DeniedInScript(err error) error {
 	if why, ok := strings.CutPrefix(err.Error(), "NOPERM "); ok {
-		return Error("ERR ACL failure in script: " + why)
+		return Error(ScriptDenialPrefix + why)
 	}
 	return err
 }
