@@ -42,7 +42,8 @@ type Options struct {
 	Raft []net.Listener
 
 	// Logger receives the node's log. If it is nil, nothing is logged. The logfile, loglevel
-	// and log-format directives have no effect.
+	// and log-format directives have no effect. Audit events, whose message is "audit", are passed
+	// to the handler even if it does not enable their level, which is Info.
 	Logger *slog.Logger
 }
 

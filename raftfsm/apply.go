@@ -32,6 +32,8 @@ type applier struct {
 	ended  []endedWait  // waiters released by the current unit; reused
 	laps   latency.Laps // measures command latency for entries that this node proposed
 
+	rolledBack bool // the last unit was undone
+
 	tracker *changeTracker // nil except in a Replay
 	busy    struct {
 		Busy
@@ -70,6 +72,7 @@ func newApplier(st *store.Store, lookup func(name string) *command.Spec, stats *
 		}
 		tx.SetMemoryBudget(a.entry.memory)
 		a.cb.reply = a.runUnit(tx, a.cb.unit)
+		a.rolledBack = tx.Err() != nil
 		a.charge(tx, a.cb.unit)
 	}
 	a.cb.view = func(r *store.Reader) { a.cb.reply = a.cb.read.Read(r, a) }

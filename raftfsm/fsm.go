@@ -71,6 +71,17 @@ type Busy interface {
 	End()
 }
 
+// Auditor is told of the audited commands that scripts call. Only the node that proposed a script
+// tells its Auditor, so a replica or a replay does not repeat an event. The methods are called on
+// the FSM goroutine and must return quickly.
+type Auditor interface {
+	// Called receives a call for which Spec.Audited is true. It runs under the store lock and must
+	// not retain c.
+	Called(c *command.Call, reply resp.Value)
+	// Finished follows the calls of each request that has any. client is the batch's Client.
+	Finished(client []byte, rolledBack bool)
+}
+
 type neverBusy struct{}
 
 func (neverBusy) Begin() {}
@@ -95,7 +106,8 @@ type Config struct {
 	// Denied is called for each ACL denial inside a script that this node proposed. Like
 	// Config.Called, it runs under the store lock. origin is the connection ID, or 0 if another
 	// node forwarded the script.
-	Denied func(origin int64, c *command.Call, why acl.Denial, object []byte)
+	Denied  func(origin int64, c *command.Call, why acl.Denial, object []byte)
+	Auditor Auditor // may be nil
 	// Fatal is called once, on the FSM goroutine, if the FSM halts. The node must then stop.
 	Fatal func(err error)
 	// Restoring is called after a snapshot has been verified and before it replaces the state.
@@ -143,6 +155,8 @@ type FSM struct {
 		origin   int64 // connection that sent the current request
 		reader   int64 // same as origin if the client caches its reads, otherwise 0
 		panicked bool  // a command in the entry panicked
+		proposed bool  // this process proposed the current request
+		audited  bool  // Config.Auditor has received a call of the current request
 	}
 }
 
@@ -165,7 +179,7 @@ func New(cfg Config) *FSM {
 	f.startPhase(0)
 	f.applier = newApplier(cfg.Store, cfg.Lookup, &f.stats, f.panicked)
 	f.applier.busy.Busy = cfg.Busy
-	if cfg.Called != nil {
+	if cfg.Called != nil || cfg.Auditor != nil {
 		f.applier.onCall = f.called
 	}
 	if cfg.Denied != nil {
@@ -277,6 +291,7 @@ func (f *FSM) run(h *entryHeader, units []unit, p *proposal, u *Update) {
 // truncates the part to the requests that were applied.
 func (f *FSM) deliver(p *proposal, t *part, step func(local *command.Exec) resp.Value) {
 	f.cur.origin, f.applier.onDenied = t.batch.Origin, f.onDenied
+	f.cur.proposed = true
 	for i := t.from; i < t.to; i++ {
 		if f.applier.exhausted() {
 			t.to, t.truncated = i, true
@@ -295,6 +310,7 @@ func (f *FSM) deliver(p *proposal, t *part, step func(local *command.Exec) resp.
 			before := f.applier.work
 			reply, outcome := step(r.Exec), command.Replied
 			r.Duration = f.applier.laps.End(f.applier.work - before)
+			f.finishAudit(t.batch)
 			t.hold(reply)
 			if f.applier.exhausted() {
 				p.expensive = kindOf(r)
@@ -306,6 +322,7 @@ func (f *FSM) deliver(p *proposal, t *part, step func(local *command.Exec) resp.
 		}
 	}
 	f.cur.origin, f.applier.onDenied = 0, nil
+	f.cur.proposed = false
 }
 
 func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
@@ -406,14 +423,30 @@ func (f *FSM) publish(p *proposal, u *Update) {
 	}
 }
 
-// called passes a script's command to Config.Called if the client is local. It recovers from
-// panics, because rolling back the script on this node alone would make the replicas diverge.
+// called passes a script's command to Config.Auditor, and to Config.Called if the client is local.
+// It recovers from panics, because rolling back the script on this node alone would make the
+// replicas diverge.
 func (f *FSM) called(c *command.Call, reply resp.Value, work int64) {
-	if f.cur.origin == 0 {
+	if !f.cur.proposed {
 		return
 	}
 	defer f.recoverAccounting()
-	f.cfg.Called(f.cur.reader, c, reply, work)
+
+	if f.cfg.Auditor != nil && c.Spec != nil && c.Spec.Audited() {
+		f.cur.audited = true
+		f.cfg.Auditor.Called(c, reply)
+	}
+	if f.cfg.Called != nil && f.cur.origin != 0 {
+		f.cfg.Called(f.cur.reader, c, reply, work)
+	}
+}
+
+// finishAudit must be called after each request of b that was applied.
+func (f *FSM) finishAudit(b *command.Batch) {
+	if f.cur.audited {
+		f.cur.audited = false
+		f.cfg.Auditor.Finished(b.Client, f.applier.rolledBack)
+	}
 }
 
 // denied reports an ACL denial inside a script. It recovers from panics, as FSM.called does.
@@ -422,7 +455,7 @@ func (f *FSM) denied(c *command.Call, why acl.Denial, object []byte) {
 	f.cfg.Denied(f.cur.origin, c, why, object)
 }
 
-// recoverAccounting recovers from a panic in Config.Called or Config.Denied. It must be deferred.
+// recoverAccounting recovers from a panic in an observer of scripts. It must be deferred.
 func (f *FSM) recoverAccounting() {
 	if recover() != nil {
 		f.stats.panics.Add(1)

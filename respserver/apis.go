@@ -126,7 +126,7 @@ func (c *client) RunChange(change func(ctx context.Context) error) resp.Value {
 	defer c.lc.waitStart.Store(0)
 	ctx, stop := c.lc.untilDisconnect()
 	defer stop()
-	by := nodeapi.Caller{User: c.User(), Command: c.current.call.entry.name}
+	by := nodeapi.Caller{User: c.User(), Command: c.current.call.entry.name, Client: c.sock.RemoteAddr()}
 	return c.Outcome(ctx, change(nodeapi.WithCaller(ctx, by)))
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/security/audit"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
 )
@@ -108,7 +109,9 @@ func (c *client) authenticate(name, password []byte) error {
 		now := c.srv.users()
 		// The user may have been replicated from the master during the delay.
 		if now == users || !checkPassword(now, user, hash) {
-			return c.loginError(now)
+			err := c.loginError(now)
+			c.auditFailedLogin(audit.ActionPassword, user, err)
+			return err
 		}
 		users = now
 	}
@@ -146,6 +149,7 @@ func (c *client) authenticateCertificate() {
 	}
 	if len(names) > 0 {
 		c.logDenial(aclapi.UnknownCertificate(names[0], users.Find(names[0]) != nil, field))
+		c.auditFailedLogin(audit.ActionCertificate, names[0], nil)
 	}
 }
 

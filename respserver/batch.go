@@ -140,6 +140,7 @@ func (g *segment) start(from int, again bool, onDone func()) {
 	}
 	b := g.batch
 	b.Resubmitted, b.ExpectsMaster, b.Caching, b.OnDone = again, lc.sawMaster.Load(), g.track.on, onDone
+	b.Client = g.address
 	b.Backlog.Shared.Store(g.shared > 0)
 
 	to, usesLog := g.batchEnd(from), g.usesLog(from)

@@ -44,6 +44,8 @@ type client struct {
 	current    step
 	blockedFor time.Duration // time that the running command has spent blocked
 
+	lastAudited *transfer // the last audited command that succeeded, or nil
+
 	refused      bool  // the node could neither serve nor forward a command; see explainRefusal
 	authFailures uint8 // consecutive failed logins; see delayAuthFailure
 }

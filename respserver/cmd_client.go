@@ -146,7 +146,7 @@ func clientUnblock(c *client, args [][]byte) resp.Value {
 func clientSpec() *command.Spec {
 	const admin = command.FlagAdmin
 	unblock := clientSub("unblock", -3, admin, "5.0.0", clientUnblock).WithDocs(
-		"client-id [TIMEOUT | ERROR]", "Unblocks a blocked client.")
+		"client-id [TIMEOUT | ERROR]", "Unblocks a blocked client.").DescribedBy(command.DescribeArguments)
 	unblock.Complexity = "O(log N) where N is the number of client connections"
 	setInfo := clientSub("setinfo", 4, 0, "7.2.0", clientSetInfo).WithDocs(
 		"<LIB-NAME libname | LIB-VER libver>", "Sets the name or version of the connection's client library.")
@@ -163,7 +163,7 @@ func clientSpec() *command.Spec {
 		clientSub("id", 2, 0, "5.0.0", clientID).WithDocs("", "Returns the connection's client ID."),
 		capa,
 	}, clientapi.Subcommands(), []*command.Spec{
-		clientSub("no-evict", 3, admin, "7.0.0", noEvict).WithDocs("<ON | OFF>", "Sets the connection's no-evict flag, which is shown by CLIENT LIST but has no other effect."),
+		clientSub("no-evict", 3, admin, "7.0.0", noEvict).WithDocs("<ON | OFF>", "Sets the connection's no-evict flag, which is shown by CLIENT LIST but has no other effect.").Unaudited(),
 		touch,
 		clientSub("reply", 3, 0, "3.2.0", clientReply).WithDocs("<ON | OFF | SKIP>", "Controls whether the server replies to commands."),
 		setInfo,

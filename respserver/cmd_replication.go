@@ -123,7 +123,7 @@ func (c *client) serveReplica() {
 func replicationSpecs() []*command.Spec {
 	const syncing = command.FlagAdmin | command.FlagNoScript | command.FlagNoAsyncLoading | command.FlagNoMulti
 	conf := command.LocalSpec("replconf", -1, command.FlagsAdmin|command.FlagAllowBusy|command.FlagSystem, "3.0.0", replconf).WithDocs(
-		"", "An internal command for configuring replication and discovering the Raft address.")
+		"", "An internal command for configuring replication and discovering the Raft address.").Unaudited()
 	after := command.LocalSpec("psync", -3, syncing, "2.8.0", psync).WithDocs("replicationid offset", "Streams changes to a Redis replica from an offset, performing a full sync first if necessary.")
 	sync := command.LocalSpec("sync", 1, syncing, "1.0.0", psync).WithDocs("", "Sends the dataset to a Redis replica, then streams changes.")
 	specs := []*command.Spec{conf, after, sync}

@@ -59,7 +59,7 @@ func ServerSpecs() []*command.Spec {
 	debugSpec := command.LocalSpec("debug", -2, command.FlagsAdmin|command.FlagSystem, "1.0.0", debugCommand).WithDocs("SLEEP seconds", "Blocks the connection for the given time. Intended for testing.")
 	debugSpec.Complexity = "Depends on subcommand."
 	modules := command.LocalSpec("list", 2, command.FlagAdmin|command.FlagNoScript, "4.0.0",
-		func(*client, [][]byte) resp.Value { return resp.Empty }).WithDocs("", "Returns an empty list, because modules are not supported.")
+		func(*client, [][]byte) resp.Value { return resp.Empty }).WithDocs("", "Returns an empty list, because modules are not supported.").Unaudited()
 	modules.Tips = []string{"nondeterministic_output_order"}
 	list := []*command.Spec{
 		command.ContainerSpec("module", "4.0.0", "5.0.0", "A container for module commands.", modules),

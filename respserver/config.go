@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
+	"github.com/holdfast/holdfast/internal/security/audit"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/primacy"
@@ -140,6 +141,7 @@ type Config struct {
 
 	Clock clock.Clock  // defaults to the system clock
 	Log   *slog.Logger // nil disables logging
+	Audit *audit.Trail // nil disables the audit trail
 }
 
 // Greeting describes messages that a client receives whenever it subscribes to Channel, directly or
@@ -157,6 +159,8 @@ type RuntimeConfig struct {
 	// user.
 	Users        *acl.Users
 	ACLLogMaxLen int
+	// NodeUser is the user as which nodes log in to each other; see command.Audit.Relayed.
+	NodeUser string
 	// AllChannels grants new users access to all channels by default.
 	AllChannels bool
 	// Databases is the number of databases. Zero means 1.

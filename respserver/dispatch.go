@@ -17,6 +17,9 @@ func (c *client) handle(args [][]byte) {
 	if err == nil {
 		c.awaitLoaded(e)
 		err = runPrechecks(c, e, args)
+		if err != nil && e.spec.Audited() {
+			c.audit(&call{Call: c.newCall(e, args), entry: e}, resp.Err(err), c.via())
+		}
 	}
 	if err != nil {
 		if e != nil || !rejectHTTP(c, args[0]) {
@@ -28,6 +31,9 @@ func (c *client) handle(args [][]byte) {
 		return
 	}
 	s := step{call: call{Call: c.newCall(e, args), entry: e}, muted: muted}
+	if s.call.RunsScript() && c.seg.address == nil {
+		c.seg.address = []byte(c.sock.RemoteAddr())
+	}
 	if c.tx != nil && !e.spec.Has(command.FlagNoQueue) {
 		c.queue(&s)
 		return

@@ -76,6 +76,8 @@ type segment struct {
 	id    int64 // client ID
 	state *localState
 	track *tracker
+	// address is the value of command.Batch.Client. It is nil until the client runs a script.
+	address []byte
 
 	inDoubt  bool // a command is in doubt, so nothing more may be submitted
 	noMaster bool // a command failed for lack of a master, so later ones must not overtake it
@@ -542,6 +544,7 @@ func (c *client) encode(from, to int) {
 				s.reply = c.publishReply(&s.call, s.reply)
 			}
 			c.count(&s.call, s.reply, share)
+			c.audit(&s.call, s.reply, "")
 			c.logLateDenial(&s.call, s.reply, aclapi.AtTopLevel)
 			if slow != nil {
 				slow.Running += s.runTime

@@ -96,6 +96,7 @@ func (c *client) count(q *call, reply resp.Value, share time.Duration) {
 // countSingle records a command that ran outside a segment.
 func (c *client) countSingle(q *call, reply resp.Value, elapsed time.Duration) {
 	c.count(q, reply, elapsed)
+	c.audit(q, reply, c.via())
 	c.record.Flush()
 	if elapsed >= c.record.SlowThreshold {
 		c.record.RecordSlow(q.entry.stats, &q.Call, &activity.Breakdown{Running: elapsed})

@@ -1,12 +1,14 @@
 package respserver
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/activity"
 	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
+	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -29,6 +31,8 @@ type table struct {
 	*command.Table
 	entries map[*command.Spec]*entry
 	renames renameMap // nil if no command is renamed
+	// scriptableAudited lists the audited commands that scripts can call.
+	scriptableAudited []*command.Spec
 }
 
 func newTable(specs *command.Table, stats *activity.Registry, renamed []config.Rename) *table {
@@ -40,8 +44,20 @@ func newTable(specs *command.Table, stats *activity.Registry, renamed []config.R
 			isTouch: name == touchName, clusterOnly: s.Group == clusterapi.Group, prechecks: prechecksFor(s),
 			managesPeer: managesPeer(s),
 		}
+		if s.Audited() && s.Scriptable() {
+			t.scriptableAudited = append(t.scriptableAudited, s)
+		}
 	}
 	return t
+}
+
+// scriptsMayBeAudited reports whether the scripts of u, which may be nil, can execute an audited
+// command.
+func (t *table) scriptsMayBeAudited(u *acl.User) bool {
+	return slices.ContainsFunc(t.scriptableAudited, func(s *command.Spec) bool {
+		denial, _ := s.Denies(u, [][]byte{[]byte(s.Name)})
+		return denial == acl.Permitted
+	})
 }
 
 type handler = func(*client, [][]byte) resp.Value

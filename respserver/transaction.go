@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/aclapi"
 	"github.com/holdfast/holdfast/internal/frontend/activity"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/security/audit"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -151,6 +152,7 @@ func (c *client) endTransaction() {
 func (c *client) finishExec(s *step, elapsed time.Duration, slow *activity.Breakdown) resp.Value {
 	t := s.tx
 	if s.reply.Kind() != resp.KindArray {
+		c.auditUnfinished(t, s.reply)
 		return s.reply
 	}
 	replies := s.reply.Elems()
@@ -169,6 +171,7 @@ func (c *client) finishExec(s *step, elapsed time.Duration, slow *activity.Break
 		if len(replies) > 0 {
 			all[i], replies = c.publishReply(q, replies[0]), replies[1:]
 			c.count(q, all[i], share)
+			c.audit(q, all[i], audit.ViaMulti)
 			c.logLateDenial(q, all[i], aclapi.InMulti)
 			if slow != nil {
 				slow.Running += t.exec.Duration(done)
@@ -213,6 +216,7 @@ func (c *client) localInExec(q *call, muted bool, budget *localBudget) resp.Valu
 	if err != nil {
 		reply := resp.Err(err)
 		c.count(q, reply, 0)
+		c.audit(q, reply, audit.ViaMulti)
 		return reply
 	}
 	late := len(c.replies.deferred)

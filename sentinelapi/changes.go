@@ -18,17 +18,19 @@ func (a api) changes() []*command.Spec {
 		s.Arity, s.Syntax = arity, syntax
 		return s
 	}
+	config := with(a.plain("config", "6.2.0", "O(N) where N is the number of parameters.", "Gets or sets Sentinel configuration parameters.", a.config),
+		-3, "<GET parameter [parameter ...] | SET parameter value [parameter value ...]>")
+	config.Audit.Skip = func(args [][]byte) bool { return command.IsKeyword(args[2], "GET") }
 	return []*command.Spec{
-		with(a.plain("config", "6.2.0", "O(N) where N is the number of parameters.", "Gets or sets Sentinel configuration parameters.", a.config),
-			-3, "<GET parameter [parameter ...] | SET parameter value [parameter value ...]>"),
+		config.DescribedBy(describeConfig),
 		with(a.plain("debug", "7.0.0", "O(N) where N is the number of parameters.", "Lists the cluster's timing parameters, which are read-only.", a.debug),
-			-2, "[parameter value [parameter value ...]]"),
-		a.failover(),
+			-2, "[parameter value [parameter value ...]]").Unaudited(),
+		a.failover().DescribedBy(command.DescribeArguments),
 		a.plain("flushconfig", "2.8.4", "O(1)", "Has no effect, because the cluster configuration is always persisted.", flushConfig),
 		with(a.plain("monitor", "2.8.4", "O(1)", "Not supported: a node monitors only its own cluster.", a.monitor), 6, "name ip port quorum"),
 		a.named("remove", "2.8.4", "O(1)", "Not supported: master names are set by the master-name directive.", remove),
 		with(a.plain("reset", "2.8.4", "O(N) where N is the number of masters.", "Returns the number of matching master names. Has no other effect.", a.reset), 3, "pattern"),
-		with(a.plain("set", "2.8.4", "O(N) where N is the number of options.", "Sets the option values that Sentinel reports for a master.", a.set), -5, "master-name option value [option value ...]"),
+		with(a.plain("set", "2.8.4", "O(N) where N is the number of options.", "Sets the option values that Sentinel reports for a master.", a.set), -5, "master-name option value [option value ...]").DescribedBy(describeSet),
 		with(a.plain("simulate-failure", "3.2.0", "O(1)", "Not supported: failures cannot be simulated.", simulateFailure),
 			-3, "<CRASH-AFTER-ELECTION | CRASH-AFTER-PROMOTION | HELP> [CRASH-AFTER-ELECTION] [CRASH-AFTER-PROMOTION] [HELP]"),
 	}

@@ -46,7 +46,7 @@ func (a api) queries() []*command.Spec {
 	cache.Arity, cache.Syntax = -3, "master-name [master-name ...]"
 	down := a.plain("is-master-down-by-addr", "2.8.4", "O(1)", "Reports whether the master at an address is down.", a.isMasterDown)
 	down.Arity, down.Syntax = 6, "ip port current-epoch runid"
-	return []*command.Spec{
+	specs := []*command.Spec{
 		a.named("ckquorum", "2.8.4", perNode, "Checks whether enough nodes are available to perform a failover.", ckquorum),
 		a.named("get-master-addr-by-name", "2.8.4", "O(1)", "Returns the address of the master. Closes the connection if no master is known.", getMasterAddr),
 		cache, down,
@@ -58,6 +58,10 @@ func (a api) queries() []*command.Spec {
 		a.named("sentinels", "2.8.4", "O(N) where N is the number of Sentinels.", "Lists the other Sentinels that monitor a master.", sentinels),
 		a.slaves(),
 	}
+	for _, s := range specs {
+		s.Audit.Never = true
+	}
+	return specs
 }
 
 // plain returns the spec of a subcommand without arguments.
@@ -118,7 +122,7 @@ func (a api) roleSpec() *command.Spec {
 		Name: "role", Arity: 1, Flags: command.FlagNoScript | command.FlagLoading | command.FlagStale | command.FlagFast,
 		Group: "server", Since: "2.8.12", Complexity: "O(1)", PerNode: true,
 		Summary: "Returns the node's role, which is always sentinel, and the names of the monitored masters.",
-		Do:      command.Locally(a.role),
+		Do:      command.Locally(a.role), Audit: command.Audit{Never: true},
 	}
 }
 

@@ -65,6 +65,20 @@ func (a api) config(c command.Conn, args [][]byte) resp.Value {
 	return resp.Err(resp.ErrSentinelConfig)
 }
 
+// describeConfig shows the parameters of SENTINEL CONFIG SET, which never accepts credentials.
+func describeConfig(r *command.Result) command.Description {
+	d := command.Description{Detail: r.Keywords()}
+	if r.Accepted() {
+		var names, values []string
+		for pair := range slices.Chunk(r.Args[3:], 2) {
+			name := strings.ToLower(string(pair[0]))
+			names, values = append(names, name), append(values, name+"="+command.Shown(pair[1]))
+		}
+		d.Object, d.Detail = strings.Join(names, " "), "SET "+strings.Join(values, " ")
+	}
+	return d
+}
+
 func (a api) configGet(patterns [][]byte) resp.Value {
 	values := map[string]string{}
 	for _, p := range a.settings.Params() {
@@ -192,6 +206,25 @@ func (a api) set(c command.Conn, args [][]byte) resp.Value {
 		}
 	}, events)
 	return resp.OK
+}
+
+// describeSet shows the master name and the options of SENTINEL SET. Only numeric values are shown,
+// because the others are credentials and command aliases.
+func describeSet(r *command.Result) command.Description {
+	if !r.Accepted() {
+		return command.Description{}
+	}
+
+	list, _ := parseSettings(r.Args[3:]) // has succeeded before
+	var values []string
+	for _, s := range list {
+		value := command.Redacted
+		if _, err := resp.ParseInt(s.args[0]); err == nil && !s.secret {
+			value = string(s.args[0])
+		}
+		values = append(values, s.name+"="+value)
+	}
+	return command.Description{Object: command.Shown(r.Args[2]), Detail: strings.Join(values, " ")}
 }
 
 func parseSettings(args [][]byte) (list []setting, err error) {

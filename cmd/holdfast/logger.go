@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/security/audit"
 )
 
 // newLogger returns the process logger, which appends to cfg.LogFile or, if that is empty, writes
@@ -29,7 +31,29 @@ func newLogger(cfg *config.Config, stderr io.Writer) (logger *slog.Logger, done 
 			closeFile()
 		}
 	}
-	return slog.New(newLogHandler(cfg, l)), done, nil
+	return slog.New(auditRouter{newLogHandler(cfg, l), newLogHandler(cfg, l.waiting())}), done, nil
+}
+
+// auditRouter passes audit records to a separate handler, so that they are not among the lines
+// that a slow output loses. The audit trail has its own goroutine, which may wait.
+type auditRouter struct {
+	slog.Handler
+	audit slog.Handler
+}
+
+func (h auditRouter) Handle(ctx context.Context, r slog.Record) error {
+	if r.Message == audit.Message {
+		return h.audit.Handle(ctx, r)
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+func (h auditRouter) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return auditRouter{h.Handler.WithAttrs(attrs), h.audit.WithAttrs(attrs)}
+}
+
+func (h auditRouter) WithGroup(name string) slog.Handler {
+	return auditRouter{h.Handler.WithGroup(name), h.audit.WithGroup(name)}
 }
 
 func newLogHandler(cfg *config.Config, out io.Writer) slog.Handler {

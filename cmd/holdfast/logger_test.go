@@ -2,16 +2,21 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"io"
 	"maps"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/loglimit"
+	"github.com/holdfast/holdfast/internal/security/audit"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // With log-format json, each line is a JSON object whose values read as in the text format. This
@@ -37,4 +42,36 @@ func TestJSONLog(t *testing.T) {
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
+}
+
+// Audit events are logged at any loglevel, and survive a blocked output that loses other lines.
+func TestAuditEventsAreNeverDropped(t *testing.T) {
+	cfg, err := config.Load(config.Sources{Lines: []string{"loglevel warning"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		out := &blockedWriter{started: make(chan struct{}, 1), resume: make(chan struct{})}
+		log, done, err := newLogger(cfg, out)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 2 * maxLines {
+			log.Warn("noise")
+		}
+
+		trail := audit.New(log.With("node", "n1"), clock.System{})
+		ctx, stop := context.WithCancel(t.Context())
+		go trail.Run(ctx)
+		trail.Record(audit.Event{Action: "flushall", Outcome: audit.OK})
+		synctest.Wait()
+
+		close(out.resume)
+		stop()
+		synctest.Wait()
+		done()
+		if log := strings.Join(out.got, ""); !strings.Contains(log, "action=flushall") || !strings.Contains(log, "dropped log lines") {
+			t.Errorf("the log lacks the event or the count of dropped lines:\n%.500s", log)
+		}
+	})
 }

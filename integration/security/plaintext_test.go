@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
@@ -70,8 +71,8 @@ func (p *scanner) search(location string, text []byte) {
 
 // P7: session tokens and passwords appear only in replies to authorized clients. They are absent
 // from TLS traffic between nodes and from an encrypted data directory, and never appear in logs,
-// metrics, errors or diagnostic replies. As a control, the same search finds the tokens on the
-// network and on disk when TLS and encryption are off.
+// audit events, metrics, errors or diagnostic replies. As a control, the same search finds the
+// tokens on the network and on disk when TLS and encryption are off.
 func TestSecretsDoNotLeak(t *testing.T) {
 	t.Parallel()
 	if !testkit.Sandbox(t) {
@@ -125,6 +126,9 @@ func findSecrets(t *testing.T, network *testkit.Network, protected bool) map[str
 	m := c.WaitHealthy(harness.Timeout)
 	useSecrets(t, c, m, &p)
 	for _, n := range c.Nodes {
+		causeAuditEvents(t, n, &p)
+	}
+	for _, n := range c.Nodes {
 		for port, addr := range map[string]string{"data": n.Addr(), "Sentinel": n.SentinelAddr()} {
 			checkErrorsRedacted(t, addr, p.argument)
 			at.search("reports of the "+port+" port of "+n.ID, diagnostics(t, addr))
@@ -138,7 +142,17 @@ func findSecrets(t *testing.T, network *testkit.Network, protected bool) map[str
 		if err != nil || !bytes.Contains(log, []byte("DEBUG")) {
 			t.Errorf("log of %s: %d bytes, %v", n.ID, len(log), err)
 		}
+		for _, action := range auditedActions {
+			if !bytes.Contains(log, []byte(" action="+action+" ")) {
+				t.Errorf("control failed: the log of %s has no audit event for %s", n.ID, action)
+			}
+		}
 		at.search("logs of "+n.ID, log)
+		for _, password := range []string{p.password, p.newPassword} {
+			if bytes.Contains(log, []byte(acl.Hash(password))) {
+				t.Errorf("a password hash leaked into the log of %s", n.ID)
+			}
+		}
 		eachFile(t, n.DataDir, func(path string, text []byte) { at.search("disk "+path, text) })
 	}
 	for stream, text := range capture.Stop() {
@@ -169,6 +183,43 @@ func useSecrets(t *testing.T, c *testkit.Cluster, m int, p *canaries) {
 		}
 	}
 	testkit.MustDial(t, c.Nodes[m].Addr()).MustDo(t, "RAFT", "SECRET", p.nextSecret)
+}
+
+// auditedActions lists some of the events that causeAuditEvents causes on each node.
+var auditedActions = []string{"auth", "acl|setuser", "config|set", "session|revoke", "sentinel|set", "raft|secret", "flushdb"}
+
+// causeAuditEvents passes secrets to audited commands, both where they belong and where a typing
+// mistake could put them.
+func causeAuditEvents(t *testing.T, n *testkit.Node, p *canaries) {
+	t.Helper()
+	key := "session:" + p.key
+	data, sentinel := testkit.MustDial(t, n.Addr()), testkit.MustDial(t, n.SentinelAddr())
+	data.MustDo(t, "CONFIG", "SET", "masterauth", p.masterAuth)
+	data.MustDo(t, "ACL", "SETUSER", "audited", "#"+acl.Hash(p.password), "<"+p.password, "~"+key, "(&"+key+" +get)")
+	data.MustDo(t, "ACL", "DELUSER", "audited")
+	data.MustDo(t, "SESSION", "POLICY", "SET", "web", "PREFIX", "web:", "OWNER", "@json/user", "TOMBSTONE", "60")
+
+	for _, args := range [][]string{
+		{"SESSION", "REVOKE", "web", p.value, "BLOCK", "1"},
+		{"SESSION", "REVOKE", p.value, "web", "ID", key},
+		{"SESSION", "POLICY", "DEL", key},
+		{"ACL", "SETUSER", "app", p.argument},
+		{"CONFIG", "SET", "requirepas", p.argument},
+		{"CONFIG", "SET", p.argument, "maxmemory"},
+		{"CONFIG", "SET", "maxmemory", p.argument},
+		{"RAFT", "SECRET", p.argument, p.argument},
+		{"RAFT", "REMOVE", p.argument},
+		{"CLIENT", "KILL", "ADDR", p.argument},
+		{"IMPORT", "START", "redis://app:" + p.argument + "@127.0.0.1:1"},
+		{"FLUSHDB", key},
+		{"EVAL", "redis.call('CONFIG', 'SET', 'requirepass', ARGV[1])", "0", p.argument},
+		{"AUTH", p.wrongPassword, "app"},
+		{"HELLO", "2", "AUTH", p.wrongPassword, "app"},
+	} {
+		_, _ = data.Do(args...) // most of these fail
+	}
+	_, _ = sentinel.Do("SENTINEL", "SET", "mymaster", "auth-pass", p.argument)
+	_, _ = sentinel.Do("AUTH", p.wrongPassword, "default")
 }
 
 // checkErrorsRedacted sends every application command with secret in place of its arguments. No

@@ -1,8 +1,12 @@
 package sharding_test
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
+	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -53,6 +57,35 @@ func TestRevocationCoversMigratingSessions(t *testing.T) {
 	id := f[1].slotMap().ID
 	f[1].kill()
 	f[0].expect("SESSION REVOKE web eve", "shard "+id)
+}
+
+// A revocation that spans shards is one audit event, on the node that the client is connected to.
+// The shards' polling of each other is none.
+func TestRevocationIsAuditedOnce(t *testing.T) {
+	long(t)
+	f := startThirds(t, layout{flags: append([]string{"--user", "ops on >pw ~* +@all"}, withPolicy...)})
+	for _, tag := range thirds {
+		f.pipeline(login(tag+"ann", "ann"))
+	}
+
+	c := f[1].dial()
+	c.expect("AUTH ops pw", "OK")
+	c.expect("SESSION REVOKE web ann", `"ended" :3`)
+
+	var events []string
+	for _, s := range f {
+		s.expect("SLOWLOG RESET", "OK") // events are logged in order, so this one marks the end
+		var log []byte
+		eventually(t, "the last event", func() (err error) {
+			log, err = os.ReadFile(s.master().LogFile())
+			return cmp.Or(err, testkit.Check(bytes.Contains(log, []byte("action=slowlog|reset")), "not logged"))
+		})
+		events = append(events, regexp.MustCompile(`user=.*action=\w+\|(revoke|watch|info|stage) .*`).FindAllString(string(log), -1)...)
+	}
+	want := "user=ops client=" + c.Addr() + " action=session|revoke"
+	if len(events) != 1 || !strings.HasPrefix(events[0], want) || !strings.Contains(events[0], "ended=3") {
+		t.Errorf("got events %q, want one with %q and ended=3", events, want)
+	}
 }
 
 // A revocation is final: Rack could copy a session to another shard, which lacks its tombstone, so

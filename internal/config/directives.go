@@ -480,7 +480,7 @@ var processDirectives = []Directive{
 	},
 	{
 		Name: "loglevel", Group: groupProcess, Default: "notice", Mutable: true,
-		Short: "Log verbosity.",
+		Short: "Log verbosity. Audit events are logged at every level.",
 		kind:  enumKind(func(c *Config) *string { return &c.LogLevel }, "debug", "verbose", "notice", "warning", "nothing"),
 	},
 	{

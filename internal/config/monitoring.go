@@ -105,6 +105,12 @@ func setPercentiles(c *Config, args []string) error {
 
 var errPercentile = errors.New("the percentiles must be numbers from 0 to 100")
 
+// IsKnown reports whether name is a directive of Holdfast or Redis.
+func IsKnown(name string) bool {
+	_, known := redisconf.Find(name)
+	return known || find(name) != nil
+}
+
 // IsSecret reports whether a directive's value must not be shown. It returns true for unknown
 // names, because they may be misspelled password directives.
 func IsSecret(name string) bool {

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
+	"github.com/holdfast/holdfast/internal/security/audit"
 	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/internal/sharding/mesh"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -27,6 +28,7 @@ import (
 // base holds the components that need neither the data directory nor the network.
 type base struct {
 	log          *slog.Logger
+	audit        *audit.Trail
 	version      string
 	supervisor   string // name of the process supervisor, reported in INFO
 	settings     *config.Settings
@@ -96,7 +98,7 @@ func newBase(cfg *Config, later *Node) (*base, error) {
 	messages := notify.New(channels, func() { later.data.CloseTracking() })
 	state.OnMiss(messages.Deliver)
 	return &base{
-		log: log, version: cfg.Version, supervisor: cfg.Supervisor, settings: settings,
+		log: log, audit: audit.New(log, clk), version: cfg.Version, supervisor: cfg.Supervisor, settings: settings,
 		configuredID: given, replicaOf: c.ReplicaOf, configuredUsers: configured, certs: ports,
 		clock: clk, started: clk.Boot(), stopper: newStopper(log, later.save),
 		state: state, table: table, advertiser: advertiser, members: members, roles: roles,

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ops/monitor"
+	"github.com/holdfast/holdfast/internal/security/audit"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 )
@@ -28,7 +29,7 @@ type Extensions struct {
 	// Backups builds the component that saves backups.
 	Backups func(*BackupConfig) Backups
 	// HTTP builds the server of the metrics port. Without it, that port must be disabled.
-	HTTP func(*monitor.Monitor) HTTPServer
+	HTTP func(*monitor.Monitor, *audit.Trail) HTTPServer
 }
 
 // BackupConfig lists the components that backups depend on.

@@ -38,6 +38,7 @@ func (r *replica) openRelay(later *Node) (*forward.Relay, error) {
 		Acked:       r.replication.CountAcked,
 		Versions:    executor.Versions,
 		Applied:     r.fsm.WaitApplied,
+		Level:       r.fsm.Level,
 		Master:      later.masterID,
 		Isolated:    r.roles.Isolated,
 		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return r.raft.Dial(ctx, id, forwardKind) },

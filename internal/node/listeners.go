@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/ops/limits"
+	"github.com/holdfast/holdfast/internal/security/audit"
 )
 
 // Endpoint specifies where a node listens for one of its ports. The zero value uses the configured
@@ -114,11 +115,15 @@ func (s *sockets) listen(b *base, cfg *Config) error {
 	handshakes := listen.NewHandshakes(limits.MaxHandshakes())
 	for _, list := range [][]net.Listener{s.dataTLS, s.clusterTLS} {
 		for i, l := range list {
-			list[i] = listen.NewTLS(l, b.certs.Data.Clients, handshakes, b.log)
+			secure := listen.NewTLS(l, b.certs.Data.Clients, handshakes, b.log)
+			secure.OnInvalidCertificate = b.auditCertificates(audit.ViaData)
+			list[i] = secure
 		}
 	}
 	for i, l := range s.sentinelTLS {
-		s.sentinelTLS[i] = listen.NewTLS(quorumListener{l, b.roles.HasQuorum, b.advertiser.CheckClient, nil}, b.certs.Sentinel.Clients, handshakes, b.log)
+		secure := listen.NewTLS(quorumListener{l, b.roles.HasQuorum, b.advertiser.CheckClient, nil}, b.certs.Sentinel.Clients, handshakes, b.log)
+		secure.OnInvalidCertificate = b.auditCertificates(audit.ViaSentinel)
+		s.sentinelTLS[i] = secure
 	}
 	if c.UnixSocket != "" {
 		var err error

@@ -108,7 +108,7 @@ func (n *Node) assemble(s *servers, ext Extensions) error {
 	})
 	var http HTTPServer
 	if ext.HTTP != nil {
-		http = ext.HTTP(status)
+		http = ext.HTTP(status, s.audit)
 	}
 	*n = Node{
 		servers: s, controller: controller, handovers: handovers, memberSync: memberSync,
@@ -141,6 +141,8 @@ func (n *Node) watchSettings() {
 func (n *Node) run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+	trail := newGroup(context.WithoutCancel(ctx), stop) // stops last, so that it misses no event
+	trail.start("audit trail", n.audit.Run)
 	inner := newGroup(context.WithoutCancel(ctx), stop)
 	n.startComponents(inner)
 	outer := newGroup(context.WithoutCancel(ctx), stop)
@@ -165,7 +167,7 @@ func (n *Node) run(ctx context.Context) error {
 	n.upstream.Close()
 	n.handovers.Close()
 	n.relay.Close() //nolint:contextcheck // the relay cancels its own context
-	return errors.Join(err, inner.wait())
+	return errors.Join(err, inner.wait(), trail.wait())
 }
 
 // shutdownSnapshotTimeout leaves time for a handover within Docker's ten-second grace period.
@@ -188,7 +190,7 @@ func (n *Node) snapshotBeforeShutdown(ctx context.Context) {
 	}
 }
 
-// startComponents starts every long-lived goroutine except the listeners.
+// startComponents starts every long-lived goroutine except the listeners and the audit trail.
 func (n *Node) startComponents(g *group) {
 	g.start("raft", n.raft.Run)
 	g.start("dns", n.peerNames.Run)
@@ -216,7 +218,7 @@ func (n *Node) startComponents(g *group) {
 	g.start("events", func(ctx context.Context) error { return n.events.Run(ctx, n.discovery) })
 	g.start("status", n.status.Run)
 	g.start("wall clocks", func(ctx context.Context) error { return n.wallClocks.Run(ctx, n.roles.IsMaster) })
-	g.start("audit", n.digests.Run)
+	g.start("digests", n.digests.Run)
 	g.start("memory", n.memory.Run)
 	g.start("stopping", n.stopper.wait)
 	for port, k := range n.certs.All() {

@@ -104,6 +104,7 @@ func newServers(s *services, later *Node) (*servers, error) {
 		Info:     s.discovery,
 		Clock:    s.clock,
 		Log:      s.log,
+		Audit:    s.audit,
 
 		PendingBudget: sentinelBudget / 4,
 		RequestBudget: sentinelBudget,
@@ -168,6 +169,7 @@ func (s *services) dataPortConfig(self infoapi.Identity, tuning respserver.Runti
 		SizeOf:      raftfsm.SizeOf,
 		Clock:       s.clock,
 		Log:         s.log,
+		Audit:       s.audit,
 
 		UnavailableWait: masterWait(cfg.ElectionTimeout),
 		PendingBudget:   s.memory.ReplyBudget(),

@@ -76,7 +76,7 @@ func openServices(r *replica, cfg *Config, later *Node) (*services, error) {
 		}),
 		users: users.New(users.Config{
 			Configured: r.configuredUsers, Settings: r.settings, Table: r.table, Store: r.state, FSM: r.fsm,
-			Proposer: r.proposer, Timeouts: &r.requests.Timeouts, Log: r.log,
+			Proposer: r.proposer, Timeouts: &r.requests.Timeouts, Log: r.log, Audit: r.audit,
 			Loading:    func() bool { return r.roles.Role().Loading },
 			CallMaster: later.execute, Saved: reconciler.SavedUsers,
 		}),

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/ops/limits"
+	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/security/certs"
@@ -149,7 +151,7 @@ func (s *services) seed(ctx context.Context) error {
 			return err
 		}
 	}
-	return s.reconciler.Seed(ctx, s.users.Execute)
+	return s.reconciler.Seed(ctx, s.executeConfigure)
 }
 
 // configure executes a command.Configure on the master, and waits until it is applied locally.
@@ -167,7 +169,26 @@ func (n *Node) configure(ctx context.Context, args []string) error {
 func (n *Node) serveConfigure(ctx context.Context, args []string) error {
 	n.settingsMu.Lock()
 	defer n.settingsMu.Unlock()
-	return n.users.Execute(ctx, args)
+	return n.executeConfigure(ctx, args)
+}
+
+// executeConfigure executes a command.Configure on this node, which must be the leader, and records
+// its edits in the audit trail. Calls must not overlap.
+func (s *services) executeConfigure(ctx context.Context, args []string) error {
+	op, err := command.ParseConfigure(args)
+	if err != nil {
+		return err
+	}
+
+	// Several members may send the same edits, and all but the first succeed without effect.
+	var stored store.Shared
+	s.fsm.View(0, func(r *store.Reader) { stored, _ = r.System().Shared.Get(store.ConfigID) })
+
+	err = s.users.Execute(ctx, args)
+	if stored.Version == op.Version {
+		s.auditEdits(op, err)
+	}
+	return err
 }
 
 func (n *Node) tuneServers(c *config.Config) {
@@ -187,6 +208,7 @@ func (s *services) tunings(c *config.Config) (data, sentinel respserver.RuntimeC
 	data.Protected, sentinel.Protected = c.ProtectedMode, c.SentinelProtected
 	data.CertificateUser, sentinel.CertificateUser = c.TLS.AuthClientsUser, c.SentinelPortTLS().AuthClientsUser
 	data.RejectStale = !c.ServeStaleData
+	data.NodeUser = cmp.Or(c.MasterUser, acl.DefaultName)
 	sentinel.Requests = sentinelRequests
 	// The Sentinel port has no commands that show diagnostics.
 	sentinel.Diagnostics = config.Monitoring{}

@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/security/audit"
 	"github.com/holdfast/holdfast/internal/sys/dnscache"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -130,6 +131,7 @@ func (b *base) newFSM(guard raftfsm.Guard, h *Harness, later *Node) *raftfsm.FSM
 			later.data.RecordScriptCall(by, c, reply, work)
 		},
 		Denied:    later.deniedInScript,
+		Auditor:   audit.NewScripts(b.audit),
 		Fatal:     b.stopper.fail,
 		Restoring: later.beforeRestore,
 		ClusterID: later.clusterID,

@@ -51,18 +51,20 @@ func Command(changes ...*command.Spec) *command.Spec {
 	}
 	cat := sub("cat", -2, 0, "[categoryname]", "Lists the ACL categories, or the commands in a category.", aclCat)
 	cat.Complexity = "O(1) since the categories and commands are a fixed set."
-	dryRun := sub("dryrun", -4, admin, "username command [arg [arg ...]]", "Checks whether a user may run a command.", aclDryRun)
+	dryRun := sub("dryrun", -4, admin, "username command [arg [arg ...]]", "Checks whether a user may run a command.", aclDryRun).Unaudited()
 	dryRun.Since = "7.0.0"
+	log := sub("log", -2, admin, "[count | RESET]", "Lists recently denied commands and failed logins.", aclLogCommand)
+	log.Audit.Skip = func(args [][]byte) bool { return len(args) < 3 || !command.IsKeyword(args[2], "RESET") }
 	subs := append([]*command.Spec{
 		cat,
 		dryRun,
 		sub("genpass", -2, 0, "[bits]", "Generates a random password.", aclGenPass),
-		sub("getuser", 3, admin, "username", "Returns the ACL rules of a user.", aclGetUser),
-		sub("list", 2, admin, "", "Returns the rules of all users.", eachUser((*acl.User).String)),
+		sub("getuser", 3, admin, "username", "Returns the ACL rules of a user.", aclGetUser).Unaudited(),
+		sub("list", 2, admin, "", "Returns the rules of all users.", eachUser((*acl.User).String)).Unaudited(),
 		sub("load", 2, admin, "", "Reloads the users from the ACL file.", useFile(UserFile.Load)),
-		sub("log", -2, admin, "[count | RESET]", "Lists recently denied commands and failed logins.", aclLogCommand),
+		log,
 		sub("save", 2, admin|command.FlagDurable, "", "Saves the users to the ACL file.", useFile(UserFile.Save)),
-		sub("users", 2, admin, "", "Returns the names of all users.", eachUser((*acl.User).Name)),
+		sub("users", 2, admin, "", "Returns the names of all users.", eachUser((*acl.User).Name)).Unaudited(),
 		sub("whoami", 2, 0, "", "Returns the connection's authenticated username.", aclWhoAmI),
 	}, changes...)
 	for _, s := range subs {
@@ -81,8 +83,8 @@ func FixedUserSpecs() []*command.Spec {
 	}
 	reject := func(Conn, [][]byte) resp.Value { return resp.Err(resp.ErrFixedUsers) }
 	return []*command.Spec{
-		sub("setuser", "username [rule [rule ...]]", reject),
-		sub("deluser", "username [username ...]", rejectDelUser),
+		sub("setuser", "username [rule [rule ...]]", reject).DescribedBy(command.DescribeSetUser),
+		sub("deluser", "username [username ...]", rejectDelUser).DescribedBy(command.DescribeDelUser),
 	}
 }
 

@@ -113,11 +113,11 @@ func latencySpec() *command.Spec {
 	reset := sub("reset", -2, latencyReset).WithDocs("[event [event ...]]", "Resets the latency samples of the given events, or of all events.")
 	reset.Tips = []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 	return command.ContainerSpec("latency", "2.8.13", "2.8.13", "A container for latency diagnostics commands.",
-		sub("doctor", 2, latencyDoctor).WithDocs("", "Returns a latency analysis with advice."),
-		sub("graph", 3, latencyGraph).WithDocs("event", "Returns a latency graph for an event."),
-		histogram,
-		sub("history", 3, latencyHistory).WithDocs("event", "Returns the latency samples of an event."),
-		sub("latest", 2, latencyLatest).WithDocs("", "Returns the latest and maximum latency of each event."),
+		sub("doctor", 2, latencyDoctor).WithDocs("", "Returns a latency analysis with advice.").Unaudited(),
+		sub("graph", 3, latencyGraph).WithDocs("event", "Returns a latency graph for an event.").Unaudited(),
+		histogram.Unaudited(),
+		sub("history", 3, latencyHistory).WithDocs("event", "Returns the latency samples of an event.").Unaudited(),
+		sub("latest", 2, latencyLatest).WithDocs("", "Returns the latest and maximum latency of each event.").Unaudited(),
 		reset,
 	)
 }

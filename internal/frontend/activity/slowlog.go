@@ -189,5 +189,5 @@ func slowLogSpec() *command.Spec {
 	reset := sub("reset", 2, slowLogReset, "response_policy:all_succeeded").WithDocs("", "Clears the slow log.")
 	reset.Complexity = "O(N) where N is the number of entries in the slowlog"
 	length := sub("len", 2, slowLogLen, "response_policy:agg_sum", "nondeterministic_output").WithDocs("", "Returns the number of entries in the slow log.")
-	return command.ContainerSpec("slowlog", "2.2.12", "6.2.0", "A container for slow log commands.", get, length, reset)
+	return command.ContainerSpec("slowlog", "2.2.12", "6.2.0", "A container for slow log commands.", get.Unaudited(), length.Unaudited(), reset)
 }

@@ -88,7 +88,7 @@ func durable(s *command.Spec) *command.Spec {
 // namesServer marks a subcommand that makes the nodes log in at an address in its arguments.
 func namesServer(s *command.Spec) *command.Spec {
 	s.NamesServer = command.Always
-	return s
+	return s.DescribedBy(command.DescribeServer)
 }
 
 func container(name, summary string, sub ...*command.Spec) *command.Spec {

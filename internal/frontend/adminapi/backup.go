@@ -39,6 +39,14 @@ type SnapshotChunk struct {
 	Data        []byte
 }
 
+// describeRead describes RAFT READ so that a backup is one audit event, and not one per chunk.
+func describeRead(r *command.Result) command.Description {
+	if len(r.Args) == 3 {
+		return command.Description{Object: "log", Continues: true}
+	}
+	return command.Description{Object: "snapshot", Continues: string(r.Args[3]) != "0"}
+}
+
 func (a api) raftRead(c Conn, args [][]byte) resp.Value {
 	src := a.cfg.Backup
 	if src == nil {

@@ -79,5 +79,6 @@ func (a api) failoverSpec() *command.Spec {
 		Name: "failover", Arity: -1, Flags: adminFlags, Since: "6.2.0", Group: "server", Complexity: "O(1)",
 		Syntax:  "[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]",
 		Summary: "Starts a coordinated handover of the master role to another node.", Do: command.Locally(a.failover),
+		Audit: command.Audit{Describe: command.DescribeArguments},
 	}
 }

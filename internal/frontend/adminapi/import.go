@@ -66,7 +66,7 @@ func (a api) importSpec() *command.Spec {
 	return container("import", "A container for commands that import data from a running Redis server.",
 		namesServer(durable(stateSpec("start", -3, "<host:port | SENTINEL host:port name | CLUSTER host:port> [BYSCAN] [ACCEPTLIMITS] [DISCARD]",
 			"Checks that all data on a Redis server can be imported, then starts replicating from it.", a.change(a.importStart)))),
-		stateSpec("status", 2, "", "Returns the progress of the import.", a.peerStatus),
+		stateSpec("status", 2, "", "Returns the progress of the import.", a.peerStatus).Unaudited(),
 		durable(stateSpec("cutover", -2, "[STOPPED] [ACCEPTLOSS] [IGNOREPREFLIGHT]", "Fences the source server, so that this cluster starts accepting writes.",
 			a.withOptions("STOPPED ACCEPTLOSS IGNOREPREFLIGHT", func(ctx context.Context, o Options) (string, error) { return a.cfg.Importer.Cutover(ctx, o) }))),
 		durable(stateSpec("abort", -2, "[DISCARD]", "Cancels the import and deletes the imported keys. The source server continues to serve clients.",

@@ -21,13 +21,13 @@ func (a api) raftSpec() *command.Spec {
 	digest.Flags &^= command.FlagNoMulti
 	return container("raft", "A container for Raft cluster commands.",
 		nodeSpec("status", -2, "[JSON]", "Returns the node's Raft status, or the status of all nodes as JSON.",
-			a.withMembers(a.raftStatus)),
-		nodeSpec("members", 2, "", "Lists the cluster members.", a.withMembers(a.raftMembers)),
-		durable(nodeSpec("remove", 3, "id", "Removes a node from the cluster.", a.withMembers(a.raftRemove))),
-		nodeSpec("transfer", -2, "[id]", "Transfers the master role to another node.", a.withMembers(a.raftTransfer)),
-		durable(nodeSpec("read", -3, "<index | STATE offset>", "Returns a chunk of the Raft log or of a new snapshot. Used for backups.", a.raftRead)),
-		durable(nodeSpec("skip", -3, "request [WITHOUT id [id ...]]", "Skips a request that causes every node to crash.", a.raftSkip)),
-		durable(secret), snapshot, digest,
+			a.withMembers(a.raftStatus)).Unaudited(),
+		nodeSpec("members", 2, "", "Lists the cluster members.", a.withMembers(a.raftMembers)).Unaudited(),
+		durable(nodeSpec("remove", 3, "id", "Removes a node from the cluster.", a.withMembers(a.raftRemove))).DescribedBy(command.DescribeArguments),
+		nodeSpec("transfer", -2, "[id]", "Transfers the master role to another node.", a.withMembers(a.raftTransfer)).DescribedBy(command.DescribeArguments),
+		durable(nodeSpec("read", -3, "<index | STATE offset>", "Returns a chunk of the Raft log or of a new snapshot. Used for backups.", a.raftRead)).DescribedBy(describeRead),
+		durable(nodeSpec("skip", -3, "request [WITHOUT id [id ...]]", "Skips a request that causes every node to crash.", a.raftSkip)).DescribedBy(command.DescribeArguments),
+		durable(secret), snapshot, digest.Unaudited(),
 	)
 }
 

@@ -47,7 +47,7 @@ func (a api) standbySpec() *command.Spec {
 	return container("standby", "A container for standby cluster commands.",
 		namesServer(durable(stateSpec("start", -3, "host:port[,host:port ...] [DISCARD]", "Starts replicating from another cluster as its standby.",
 			a.change(a.standbyStart)))),
-		stateSpec("status", 2, "", "Returns the standby state of this cluster.", a.peerStatus),
+		stateSpec("status", 2, "", "Returns the standby state of this cluster.", a.peerStatus).Unaudited(),
 		durable(stateSpec("promote", -2, "[SINCE timestamp] [IGNOREPREFLIGHT]", "Promotes this standby cluster to primary.", a.change(a.promote))),
 		durable(stateSpec("stop", 2, "", "Stops replicating from the primary cluster, and fences this cluster.",
 			a.change(func(ctx context.Context, _ [][]byte) (string, error) { return "", a.cfg.Standby.Stop(ctx) }))),
@@ -57,7 +57,7 @@ func (a api) standbySpec() *command.Spec {
 			a.change(func(ctx context.Context, _ [][]byte) (string, error) { return "", a.cfg.Peer.Fence(ctx) }))),
 		durable(stateSpec("unfence", -2, "[ACCEPTLOSS]", "Undoes STANDBY FENCE, or releases a fenced cluster that has no peer.",
 			a.withOptions("ACCEPTLOSS", func(ctx context.Context, o Options) (string, error) { return "", a.cfg.Peer.Unfence(ctx, o) }))),
-		durable(stateSpec("exchange", 3, "message", "Exchanges epochs and roles between the clusters of a pair. For internal use.", a.exchange)),
+		durable(stateSpec("exchange", 3, "message", "Exchanges epochs and roles between the clusters of a pair. For internal use.", a.exchange)).Unaudited(),
 	)
 }
 

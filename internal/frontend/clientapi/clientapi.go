@@ -48,7 +48,7 @@ func Subcommands() []*command.Spec {
 	info := command.LocalSpec("info", 2, command.FlagNoScript|command.FlagsAnytime, "6.2.0", clientInfo).WithDocs("", "Returns information about the connection.")
 	info.Tips = []string{"nondeterministic_output"}
 	info.Group, kill.Group, list.Group = "connection", "connection", "connection"
-	return []*command.Spec{info, kill, list}
+	return []*command.Spec{info, kill.DescribedBy(command.DescribeArguments), list.Unaudited()}
 }
 
 // Class is the type of a client, as in CLIENT LIST TYPE.

@@ -17,6 +17,7 @@ type Pauser interface{ Gate() *Gate }
 func PauseSubcommands() []*command.Spec {
 	pause := command.LocalSpec("pause", -3, command.FlagsAdmin, "2.9.50", clientPause).WithDocs(
 		"timeout [WRITE | ALL]", "Suspends command processing for all clients. The timeout is in milliseconds.")
+	pause.Audit.Describe = command.DescribeArguments
 	unpause := command.LocalSpec("unpause", 2, command.FlagsAdmin, "6.2.0", clientUnpause).WithDocs("", "Resumes processing commands from paused clients.")
 	pause.Group, unpause.Group, unpause.Complexity = "connection", "connection", "O(N) Where N is the number of paused clients"
 	return []*command.Spec{pause, unpause}

@@ -24,7 +24,7 @@ func nodeSpecs(src Source) []*command.Spec {
 	a, random := api{src}, []string{"nondeterministic_output"}
 	list := []*command.Spec{
 		{
-			Name: "count-failure-reports", Arity: 3, Flags: command.FlagAdmin, Since: "3.0.0", Tips: random,
+			Name: "count-failure-reports", Arity: 3, Flags: command.FlagAdmin, Audit: command.Audit{Never: true}, Since: "3.0.0", Tips: random,
 			Complexity: "O(N) where N is the number of failure reports",
 			Summary:    "Returns the number of masters that report a node as failed.", Syntax: "node-id", Do: command.Locally(a.failureReports),
 		},
@@ -45,7 +45,7 @@ func nodeSpecs(src Source) []*command.Spec {
 			Summary: "Lists the cluster's nodes, one per line.", Do: command.Locally(a.nodes),
 		},
 		{
-			Name: "replicas", Arity: 3, Flags: command.FlagAdmin, Since: "5.0.0", Tips: random, Complexity: "O(1)",
+			Name: "replicas", Arity: 3, Flags: command.FlagAdmin, Audit: command.Audit{Never: true}, Since: "5.0.0", Tips: random, Complexity: "O(1)",
 			Summary: lines, Syntax: "node-id", Do: command.Locally(a.replicas),
 		},
 		{
@@ -53,7 +53,7 @@ func nodeSpecs(src Source) []*command.Spec {
 			Summary: "Returns details of each shard and its nodes.", Do: command.Locally(a.shards),
 		},
 		{
-			Name: "slaves", Arity: 3, Flags: command.FlagAdmin, Since: "3.0.0", Tips: random, Complexity: "O(1)",
+			Name: "slaves", Arity: 3, Flags: command.FlagAdmin, Audit: command.Audit{Never: true}, Since: "3.0.0", Tips: random, Complexity: "O(1)",
 			Deprecated: "5.0.0", ReplacedBy: "`CLUSTER REPLICAS`",
 			Summary: lines, Syntax: "node-id", Do: command.Locally(a.replicas),
 		},

@@ -129,7 +129,7 @@ func infoInScript(r *store.Reader, args [][]byte) resp.Value {
 
 // InfoSpec returns INFO.
 func InfoSpec() *command.Spec {
-	s := command.LocalSpec("info", -1, command.FlagsAnytime, "1.0.0", info).WithDocs("[section [section ...]]", "Returns information and statistics about the node.")
+	s := command.LocalSpec("info", -1, command.FlagsAnytime, "1.0.0", info).Unaudited().WithDocs("[section [section ...]]", "Returns information and statistics about the node.")
 	s.Do.InScript = infoInScript
 	s.Tips = []string{"nondeterministic_output", "request_policy:all_shards", "response_policy:special"}
 	return s

@@ -101,5 +101,5 @@ type handler = func(Conn, [][]byte) resp.Value
 // RoleSpec returns ROLE.
 func RoleSpec() *command.Spec {
 	const flags = command.FlagsAnytime | command.FlagNoScript | command.FlagFast
-	return command.LocalSpec("role", 1, flags, "2.8.12", role).WithDocs("", "Returns the node's replication role and state.")
+	return command.LocalSpec("role", 1, flags, "2.8.12", role).WithDocs("", "Returns the node's replication role and state.").Unaudited()
 }

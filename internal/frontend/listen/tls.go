@@ -40,6 +40,9 @@ const (
 type TLS struct {
 	net.Listener
 	Failed atomic.Int64
+	// OnInvalidCertificate, if not nil, is called for each client whose certificate is rejected. It
+	// must be set before the first call of Accept, and must not block.
+	OnInvalidCertificate func(client net.Addr)
 
 	config func() *tls.Config
 	pool   *Handshakes
@@ -269,6 +272,10 @@ func (l *TLS) report(h *handshake, err error) {
 	if errors.Is(err, io.EOF) && h.silent() {
 		return
 	}
+	if _, invalid := errors.AsType[*tls.CertificateVerificationError](err); invalid && l.OnInvalidCertificate != nil {
+		l.OnInvalidCertificate(h.RemoteAddr())
+	}
+
 	failed, now, last := l.Failed.Add(1), int64(clock.Mono()), l.reported.Load()
 	if (last == 0 || now-last > int64(reportPeriod)) && l.reported.CompareAndSwap(last, now) {
 		l.log.Warn("client TLS handshake failed", "from", h.RemoteAddr(), "to", l.Addr(), "err", err, "total_failures", failed)

@@ -2,6 +2,7 @@ package nodeapi
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -29,9 +30,31 @@ func configSpec() *command.Spec {
 	set := command.LocalSpec("set", -4, command.FlagsAdmin, "2.0.0", configSet).WithDocs("parameter value [parameter value ...]", "Sets configuration parameters at runtime.")
 	set.Complexity, set.Tips = get.Complexity, []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 	set.Secret = func(args [][]byte, i int) bool { return i%2 == 1 && config.IsSecret(string(args[i-1])) }
+	set.Audit.Describe = describeSet
 	reset := command.LocalSpec("resetstat", 2, command.FlagsAdmin, "2.0.0", configResetStat).WithDocs("", "Resets the statistics reported by INFO.")
 	rewrite := command.LocalSpec("rewrite", 2, command.FlagsAdmin|command.FlagDurable, "2.8.0", configRewrite).WithDocs("", "Saves changed parameters to the configuration file.")
-	return command.ContainerSpec("config", "2.0.0", "5.0.0", "A container for server configuration commands.", get, set, reset, rewrite)
+	return command.ContainerSpec("config", "2.0.0", "5.0.0", "A container for server configuration commands.", get.Unaudited(), set, reset, rewrite)
+}
+
+// describeSet lists the directives of CONFIG SET as the object, and their values as the detail.
+func describeSet(r *command.Result) command.Description {
+	var names, values []string
+	for i := 2; i+1 < len(r.Args); i += 2 {
+		name, value := strings.ToLower(string(r.Args[i])), r.Args[i+1]
+		if !config.IsKnown(name) || slices.Contains(names, name) {
+			break // CONFIG SET rejects such a call
+		}
+		names = append(names, name)
+
+		switch {
+		case !r.Accepted():
+		case len(value) > 0 && config.IsSecret(name): // the removal of a password must be visible
+			values = append(values, name+"="+command.Redacted)
+		default:
+			values = append(values, name+"="+command.Shown(value))
+		}
+	}
+	return command.Description{Object: strings.Join(names, " "), Detail: strings.Join(values, " ")}
 }
 
 // configGetWork limits the pattern matching of CONFIG GET to about a second.

@@ -49,13 +49,26 @@ func Commands() []*command.Spec {
 	// These commands are allowed while loading, because the node has not joined a cluster yet.
 	of := command.LocalSpec("replicaof", 3, command.FlagsAdmin|command.FlagDurable, "5.0.0", replicaOf).WithDocs(syntax, summary)
 	slave := command.LocalSpec("slaveof", 3, command.FlagsAdmin|command.FlagDurable, "1.0.0", replicaOf).WithDocs(syntax, summary)
+	of.Audit.Describe, slave.Audit.Describe = describeReplicaOf, describeReplicaOf
 	slave.Deprecated, slave.ReplacedBy = "5.0.0", "`REPLICAOF`"
-	return []*command.Spec{lastSave, bgSave, save, ShutdownSpec(), configSpec(), of, slave}
+	return []*command.Spec{lastSave.Unaudited(), bgSave, save, ShutdownSpec(), configSpec(), of, slave}
+}
+
+// describeReplicaOf describes REPLICAOF, whose host and port are separate arguments.
+func describeReplicaOf(r *command.Result) command.Description {
+	d := command.Description{Detail: r.Keywords()}
+	if _, err := resp.ParseInt(r.Args[2]); err == nil {
+		d.Object = command.Shown(r.Args[1]) + ":" + string(r.Args[2])
+	}
+	return d
 }
 
 // Caller identifies the user and command behind a request to the master. The master uses it to
 // check permissions again, because this node may not have learned of a revocation yet.
-type Caller struct{ User, Command string }
+type Caller struct {
+	User, Command string
+	Client        string // the client's address, for the audit trail; not sent to the master
+}
 
 type callerKey struct{}
 

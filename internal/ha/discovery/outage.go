@@ -32,6 +32,7 @@ func disable(s *command.Spec, name string) {
 	if len(s.Sub) > 0 || slices.Contains(outageCommands, name) {
 		return
 	}
+	s.Audit.Never = true // nothing is executed
 	s.Do = command.Locally(func(c command.Conn, _ [][]byte) resp.Value {
 		c.CloseUnanswered()
 		return resp.None

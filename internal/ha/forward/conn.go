@@ -434,12 +434,18 @@ type Part struct {
 
 // Send queues as many of b's requests as fit into one frame, starting at index from. The requests
 // must not be modified until the returned Part completes.
-func (c *Conn) Send(b *command.Batch, from int) *Part {
+func (c *Conn) Send(b *command.Batch, from int) *Part { return c.sendFor(nil, b, from) }
+
+// sendFor is like Send, but also sends the client's address unless it is empty.
+func (c *Conn) sendFor(client []byte, b *command.Batch, from int) *Part {
 	p := &Part{From: from, To: frameEnd(b.Requests, from)}
 	p.call = c.enqueue(reqUnits, func(dst []byte) []byte {
 		dst = binary.AppendUvarint(dst, uint64(p.To-p.From))
 		for i := p.From; i < p.To; i++ {
 			dst = appendUnit(dst, &b.Requests[i])
+		}
+		if len(client) > 0 {
+			dst = codec.AppendBytes(dst, client)
 		}
 		return dst
 	})

@@ -25,6 +25,7 @@ type delivery struct {
 	// awaitsApply is set if this node must apply the batch before replying, because the batch
 	// changes shared state, such as ACL users, or invalidates the client's cache.
 	awaitsApply bool
+	client      []byte // the batch's Client, or nil if the master may not understand it
 }
 
 // mayBeAbandoned reports whether a half-closed connection means that the client is gone. That is
@@ -114,7 +115,7 @@ func (d *delivery) send() {
 	case conn == nil:
 		d.reject()
 	default:
-		d.conn, d.part = conn, conn.Send(d.batch, d.from)
+		d.conn, d.part = conn, conn.sendFor(d.client, d.batch, d.from)
 	}
 }
 
@@ -123,7 +124,7 @@ func (d *delivery) send() {
 func (d *delivery) executeLocally() {
 	rest := command.NewBatch()
 	rest.Requests = slices.Clone(d.batch.Requests[d.from:])
-	rest.Abandoned, rest.Origin = d.batch.Abandoned, d.batch.Origin
+	rest.Abandoned, rest.Origin, rest.Client = d.batch.Abandoned, d.batch.Origin, d.batch.Client
 	d.relay.cfg.Execute(rest)
 	<-rest.Done()
 

@@ -136,7 +136,7 @@ func (e *Executor) renew(b *command.Batch) {
 // executeAccepted completes a started batch, executing only the requests that were not rejected.
 func (e *Executor) executeAccepted(b *command.Batch, rejected []error) {
 	rest := command.NewBatch()
-	rest.Abandoned = b.Abandoned
+	rest.Abandoned, rest.Client = b.Abandoned, b.Client
 	for i, err := range rejected {
 		if err == nil {
 			rest.Requests = append(rest.Requests, b.Requests[i])

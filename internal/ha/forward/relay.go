@@ -49,6 +49,8 @@ type RelayConfig struct {
 
 	// Applied waits until index is applied locally.
 	Applied func(ctx context.Context, index uint64) error
+	// Level returns the cluster's apply level. Nil means level 1.
+	Level func() int
 	// Master returns the master's ID, or "" if unknown.
 	Master func() string
 	// Isolated reports whether this node is cut off from the majority, so that waiting for a master
@@ -184,13 +186,16 @@ func (r *Relay) sendLocked(b *command.Batch) {
 	b.Start()
 	now := clock.Mono()
 	d := delivery{relay: r, batch: b, total: len(b.Requests), until: now + r.cfg.MasterWait, since: now, awaitsApply: b.Caching || b.ChangesShared()}
+	if r.cfg.Level != nil && r.cfg.Level() >= 2 {
+		d.client = b.Client
+	}
 	if d.mayBeAbandoned() && d.abandoned() {
 		return
 	}
 	r.stats.forwarded.Add(1)
 	if id := r.cfg.Master(); id != r.cfg.Self {
 		if d.conn = r.conns.get(id); d.conn != nil {
-			d.part = d.conn.Send(b, 0) // sent under the lock to keep batches in order
+			d.part = d.conn.sendFor(d.client, b, 0) // sent under the lock to keep batches in order
 		}
 	}
 

@@ -48,6 +48,7 @@ func call(tb testing.TB, name string, args ...string) command.Call {
 type fakePeer struct {
 	mu      sync.Mutex
 	got     []string
+	client  string // Client of the last batch
 	outcome command.Outcome
 	index   uint64
 	pending []*command.Batch // batches that are never completed
@@ -82,6 +83,7 @@ func (f *fakePeer) Submit(b *command.Batch) {
 	b.Start()
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.client = string(b.Client)
 	if f.outcome == command.Pending {
 		f.pending = append(f.pending, b)
 		return
@@ -522,5 +524,24 @@ func TestCachingClientsWaitForLocalApply(t *testing.T) {
 	r.want(b, command.Replied)
 	if got := r.waited.Load(); got != 77 {
 		t.Errorf("waited for index %d, want 77", got)
+	}
+}
+
+// Release 0.1.0 rejects a frame that ends with a client's address, so none is sent at level 1.
+func TestClientAddressIsSentFromLevel2(t *testing.T) {
+	for level, want := range map[int]string{1: "node n1", 2: "192.0.2.1:5000"} {
+		r := newRelayRig(t)
+		r.SetRoute(ToMaster)
+		r.cfg.Level = func() int { return level }
+		for range 2 { // before and after the connection is established
+			b := r.setBatch("a")
+			b.Client = []byte("192.0.2.1:5000")
+			r.Submit(b)
+			r.wait(b)
+
+			if got := r.nodes["n2"].client; got != want {
+				t.Errorf("level %d: the master got the client %q, want %q", level, got, want)
+			}
+		}
 	}
 }

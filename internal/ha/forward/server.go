@@ -93,7 +93,7 @@ const (
 // are still in progress; each has its own timeout.
 func (s *Server) Serve(conn net.Conn, peer string) {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &peerConn{srv: s, out: timeoutConn{conn, writeTimeout}, ctx: ctx}
+	p := &peerConn{srv: s, out: timeoutConn{conn, writeTimeout}, ctx: ctx, name: []byte("node " + peer)}
 	p.mu.capacity.L = &p.mu
 	s.addConns(peer, 1)
 	err := p.read(bufio.NewReader(conn))
@@ -117,6 +117,8 @@ type peerConn struct {
 	out timeoutConn
 	ctx context.Context
 	wg  sync.WaitGroup
+	// name takes the place of a client's address that the peer has not sent.
+	name []byte
 
 	write sync.Mutex // held while a frame is written
 	mu    struct {
@@ -222,6 +224,9 @@ func (p *peerConn) units(d *decoder) (finish func() response, err error) {
 		return nil, err
 	}
 
+	if len(b.Client) == 0 {
+		b.Client = p.name
+	}
 	timeouts := p.srv.cfg.Timeouts
 	senderGivesUp := timeouts.Now() + responseTimeout
 	b.Abandoned = func() bool { return p.ctx.Err() != nil || timeouts.Now() > senderGivesUp }

@@ -16,7 +16,7 @@ import (
 // Wire format. Numbers are varints and strings are length-prefixed.
 //
 //	keys     database count key…
-//	units    count unit…
+//	units    count unit… [client]
 //	unit     0 user call | 1 user watches calls | 4 user wait call
 //	         (plus 8 if a script in it runs for a Redis Cluster client)
 //	wait     process sequence
@@ -27,6 +27,8 @@ import (
 //
 // A call holds the arguments as the client sent them. The executing node looks up the command and
 // checks the user's permissions itself, so that neither depends on the sender.
+//
+// client is command.Batch.Client. Release 0.1.0 rejects it, so it is sent only from apply level 2.
 const (
 	unitCall = 0
 	unitExec = 1
@@ -181,6 +183,9 @@ func (d *decoder) units() (*command.Batch, error) {
 		b.Requests = append(b.Requests, r)
 	}
 	if len(d.Rest) > 0 {
+		b.Client = d.Bytes()
+	}
+	if !d.Done() {
 		return nil, errUnit
 	}
 	return b, nil

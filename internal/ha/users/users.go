@@ -13,10 +13,12 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/aclapi"
+	"github.com/holdfast/holdfast/internal/frontend/nodeapi"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/security/audit"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/durable"
 	"github.com/holdfast/holdfast/internal/sys/wake"
@@ -35,6 +37,7 @@ type Config struct {
 	Proposer   *raftfsm.Proposer
 	Timeouts   *clock.Pausable
 	Log        *slog.Logger
+	Audit      *audit.Trail
 
 	// Loading reports whether the node is still catching up.
 	Loading func() bool
@@ -155,11 +158,37 @@ func (u *Manager) Load(ctx context.Context) error {
 	if replicated := u.cfg.Store.Users(); replicated != nil && acl.NewUsers(list...).Find(acl.DefaultName) == nil {
 		configured = configured.With(replicated.Find(acl.DefaultName))
 	}
+
+	before := u.Users()
 	if err := u.change(ctx, command.ShareUsers(slices.Collect(configured.All())...)); err != nil {
 		return err
 	}
 	u.cfg.Saved(configured, list.with(c.RequirePass))
+	u.auditLoad(ctx, before, configured)
 	return nil
+}
+
+// auditLoad records an event for each user that ACL LOAD has created, changed or deleted.
+func (u *Manager) auditLoad(ctx context.Context, before, after *acl.Users) {
+	var edits command.Configure
+	for user := range after.All() {
+		if old := before.Find(user.Name()); old == nil || !old.SameAs(user) {
+			edits.Users = append(edits.Users, user)
+		}
+	}
+	for user := range before.All() {
+		if after.Find(user.Name()) == nil {
+			edits.DeletedUsers = append(edits.DeletedUsers, user.Name())
+		}
+	}
+
+	by, _ := nodeapi.CallerFromContext(ctx)
+	for action, d := range edits.Describe() {
+		u.cfg.Audit.Record(audit.Event{
+			User: by.User, Client: by.Client, Action: action, Object: d.Object, Detail: d.Detail,
+			Outcome: audit.OK, Via: audit.ViaACLFile,
+		})
+	}
 }
 
 var errSave = errors.New("There was an error trying to save the ACLs. Please check the server logs for more information") //nolint:staticcheck // Redis's wording

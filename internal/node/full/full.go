@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/metrics"
 	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/ops/pitr"
+	"github.com/holdfast/holdfast/internal/security/audit"
 )
 
 // Open is like node.Open, but sets cfg.Extensions so that the node has all features.
@@ -42,7 +43,7 @@ func extensions(c *config.Config) (node.Extensions, error) {
 		LogDriver: logstore.Driver{},
 		Observe:   timings.Observe,
 		Backups:   func(c *node.BackupConfig) node.Backups { return newBackups(c, writer) },
-		HTTP:      func(m *monitor.Monitor) node.HTTPServer { return newHTTPServer(m, timings) },
+		HTTP:      func(m *monitor.Monitor, t *audit.Trail) node.HTTPServer { return newHTTPServer(m, t, timings) },
 	}, err
 }
 
@@ -68,11 +69,11 @@ func (b backups) Run(ctx context.Context) error {
 	return errors.Join(b.Scheduler.Run(ctx), b.Close())
 }
 
-func newHTTPServer(m *monitor.Monitor, timings metrics.Timings) *adminhttp.Server {
+func newHTTPServer(m *monitor.Monitor, trail *audit.Trail, timings metrics.Timings) *adminhttp.Server {
 	c := m.Config()
 	cfg := adminhttp.Config{
 		Metrics: metrics.Registry(m, timings), Status: m.Page, History: m.History,
-		Ready: m.Ready, Readable: m.Readable, Leader: m.VerifyMaster, Log: c.Log,
+		Ready: m.Ready, Readable: m.Readable, Leader: m.VerifyMaster, Log: c.Log, Audit: trail,
 		Password: func() (current, old string) {
 			cfg := c.Settings.Config()
 			return cfg.MetricsRequirePass, cfg.MetricsRequirePassOld

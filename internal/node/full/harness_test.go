@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftnode"
 	"github.com/holdfast/holdfast/internal/node"
 	"github.com/holdfast/holdfast/internal/ops/monitor"
+	"github.com/holdfast/holdfast/internal/security/audit"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/leak"
 )
@@ -100,9 +101,9 @@ func (m *member) start() {
 		m.table = c.Table
 		return newBackups(c)
 	}
-	ext.HTTP = func(status *monitor.Monitor) node.HTTPServer {
+	ext.HTTP = func(status *monitor.Monitor, trail *audit.Trail) node.HTTPServer {
 		m.monitor = status
-		return newServer(status)
+		return newServer(status, trail)
 	}
 	n, err := node.Open(node.Config{Directives: &m.cfg, Log: m.logger(), Version: "test", Extensions: ext, Tune: smallFiles})
 	if err != nil {

@@ -71,6 +71,9 @@ func TestHandlerRequiresMetricsPassword(t *testing.T) {
 			t.Errorf("password %q: status %d, want %d", password, w.Code, want)
 		}
 	}
+	testkit.Eventually(t, soon, "the failed login is audited", func() error {
+		return checkContains(m.log.String(), `action=auth object="" outcome=denied via=metrics`)
+	})
 	for _, command := range []string{"SLOWLOG GET", "CONFIG GET metrics-*"} {
 		if r := c.MustDo(t, strings.Fields(command)...).String(); strings.Contains(r, "hunter2") || !strings.Contains(r, "metrics-requirepass") {
 			t.Errorf("%s returned %s", command, r)

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/holdfast/holdfast/internal/security/audit"
 	"github.com/holdfast/holdfast/internal/security/certs"
 )
 
@@ -24,7 +25,7 @@ import (
 // body. It must be safe for concurrent use and return promptly when ctx is done.
 type Check func(ctx context.Context) error
 
-// Config configures a Server. All fields except TLS and Password are required.
+// Config configures a Server. All fields except TLS, Password and Audit are required.
 type Config struct {
 	Metrics prometheus.Gatherer
 	// Status and History return the JSON for the status page and its charts. They must be safe for
@@ -42,6 +43,7 @@ type Config struct {
 	// Leader checks that the node is confirmed as master.
 	Leader Check
 	Log    *slog.Logger
+	Audit  *audit.Trail // receives failed logins
 }
 
 // TLS configures HTTPS. Its functions must be safe for concurrent use.
@@ -80,7 +82,7 @@ func Handler(cfg Config) http.Handler {
 	mux.Handle("GET /readyz", checkHandler(cfg.Ready))
 	mux.Handle("GET /readable", checkHandler(cfg.Readable))
 	mux.Handle("GET /leader", checkHandler(cfg.Leader))
-	return requirePassword(mux, cfg.Password)
+	return requirePassword(mux, cfg.Password, cfg.Audit)
 }
 
 // requireCertificate rejects clients without a certificate whenever the private function returns

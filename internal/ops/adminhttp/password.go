@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/security/audit"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -28,6 +29,7 @@ const (
 type passwordGuard struct {
 	pages    http.Handler
 	password func() (current, old string)
+	audit    *audit.Trail
 	now      func() time.Duration
 	seed     maphash.Seed
 
@@ -38,11 +40,11 @@ type passwordGuard struct {
 }
 
 // requirePassword protects pages whenever password, which may be nil, returns a current password.
-func requirePassword(pages http.Handler, password func() (current, old string)) http.Handler {
+func requirePassword(pages http.Handler, password func() (current, old string), trail *audit.Trail) http.Handler {
 	if password == nil {
 		return pages
 	}
-	return &passwordGuard{pages: pages, password: password, now: clock.Mono, seed: maphash.MakeSeed()}
+	return &passwordGuard{pages: pages, password: password, audit: trail, now: clock.Mono, seed: maphash.MakeSeed()}
 }
 
 func (g *passwordGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -50,6 +52,12 @@ func (g *passwordGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if current, old := g.password(); current != "" && !slices.Contains(checks, r.URL.Path) {
 		status = g.authenticate(r, current, cmp.Or(old, current))
 	}
+	if _, guessed := presentedPassword(r); guessed && status != http.StatusOK {
+		g.audit.Record(audit.Event{
+			Client: r.RemoteAddr, Action: audit.ActionPassword, Outcome: audit.Denied, Via: audit.ViaMetrics, Anonymous: true,
+		})
+	}
+
 	switch status {
 	case http.StatusOK:
 		g.pages.ServeHTTP(w, r)

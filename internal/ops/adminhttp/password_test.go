@@ -12,7 +12,7 @@ import (
 // newGuard returns a guard with the password "secret" and a clock that reads now.
 func newGuard(now *time.Duration) *passwordGuard {
 	pages := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	g := requirePassword(pages, func() (current, old string) { return "secret", "" }).(*passwordGuard)
+	g := requirePassword(pages, func() (current, old string) { return "secret", "" }, nil).(*passwordGuard)
 	g.now = func() time.Duration { return *now }
 	return g
 }

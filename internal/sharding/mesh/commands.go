@@ -31,11 +31,11 @@ func Commands(mesh func() *Mesh) []*command.Spec {
 		return command.LocalSpec(name, arity, command.FlagStale|command.FlagDurable, since, func(c Conn, args [][]byte) resp.Value { return do(mesh(), c, args) })
 	}
 	probe := local("probe", 3, (*Mesh).serveProbe).WithDocs("node", "Checks that this node can log in to a node of another shard.")
-	probe.NamesServer = command.Always
+	probe.NamesServer, probe.Audit.Describe = command.Always, describeProbe
 	subs := append(command.ShardSpecs(),
-		local("info", 2, (*Mesh).serveInfo).WithDocs("", "Returns the shard's slot map, nodes and links as JSON."),
+		local("info", 2, (*Mesh).serveInfo).WithDocs("", "Returns the shard's slot map, nodes and links as JSON.").Unaudited(),
 		probe,
-		local("watch", 4, (*Mesh).serveWatch).WithDocs("version cursor", "Waits for a change to the shard or for published messages."),
+		local("watch", 4, (*Mesh).serveWatch).WithDocs("version cursor", "Waits for a change to the shard or for published messages.").Unaudited(),
 	)
 	for _, s := range subs {
 		s.Group, s.Since = "server", since
@@ -65,6 +65,15 @@ func (m *Mesh) serveProbe(c Conn, args [][]byte) resp.Value {
 		return resp.Err(resp.Error(fmt.Sprintf("ERR cannot connect to %.300q: %.300q", server.Addr, err)))
 	}
 	return resp.BulkString(info.Cluster)
+}
+
+// describeProbe shows the host to which SHARD PROBE was to send this node's credentials.
+func describeProbe(r *command.Result) command.Description {
+	var n slotmap.Node
+	if !slotmap.Fits(r.Args[2]) || json.Unmarshal(r.Args[2], &n) != nil {
+		return command.Description{}
+	}
+	return command.Description{Object: command.Shown([]byte(Addr(&n, false))), Detail: n.Hostname}
 }
 
 func probe(ctx context.Context, server *respclient.Server) (*Info, error) {
