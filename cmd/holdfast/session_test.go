@@ -241,15 +241,13 @@ func TestDiscoverMergesPaths(t *testing.T) {
 func TestDiscoverCombinesLoginMethods(t *testing.T) {
 	const prefix, field = "spring:session:sessions:", "sessionAttr:SPRING_SECURITY_CONTEXT"
 	k := newKeyspace(t)
-	for _, principal := range []string{
-		`{"@class":"o.s.User","username":"42"}`,
-		`{"@class":"o.s.DefaultOidcUser","idToken":{"claims":{"sub":"42"}},"userInfo":{"claims":{"sub":"42"}}}`,
-	} {
-		k.do("HSET", prefix+k.secret(36), field, `{"@class":"o.s.Context","authentication":{"principal":`+principal+`}}`)
+	for _, name := range []string{"spring-json", "spring-json-oidc"} {
+		k.do("HSET", prefix+k.secret(36), field, recordedSession(t, name))
 	}
 
 	output, policies := k.discover(exitOK)
 	wantText(t, output, "Spring Security", "keys 2, owned 2,", "Check that a login sets each")
+	wantText(t, policies[0], "/principal/username ", "/principal/idToken/claims/sub ")
 
 	k.do(strings.Fields("SESSION POLICY SET web " + policies[0])...)
 	k.do("SESSION", "REVOKE", "web", "42")

@@ -43,7 +43,7 @@ func Locate(field, value []byte, owner string, limit int64) Found {
 	return s.Found
 }
 
-// A locator has no decoders of its own. It follows one layer at a time, and learns the
+// A locator has no decoders of its own. It calls Read for one layer at a time, and learns the
 // members of a container from a step that records the keys that it is compared with.
 type locator struct {
 	Found
@@ -70,9 +70,10 @@ func (s *locator) exhausted() bool { return s.Work > s.limit || len(s.Paths) == 
 
 // read applies one layer to data. The owner in the result is valid until the next call.
 func (s *locator) read(l layer, data []byte) Result {
-	// The strict rules would withhold the strings that contain another format.
-	c := newCursor(data, s.limit-s.Work)
-	r := c.follow(s.buf, []layer{l})
+	// Later levels would withhold the strings that contain another format.
+	const level = 1
+	p := Path{layers: []layer{l}}
+	r := p.Read(s.buf, data, s.limit-s.Work, level)
 	if s.Work += r.Work; r.Kind == Owned {
 		s.buf = r.Owner
 	}

@@ -24,8 +24,9 @@ type Result struct {
 	Owner []byte // nil unless Kind is Owned
 	Work  int64  // nominal nanoseconds, and at least the number of bytes allocated
 
-	selected int      // see cursor.selected
-	trail    []string // the field and the members that the path has found; see Unowned
+	// The path has found the members names[:selected], which include its field. See Unowned.
+	names    []string
+	selected int
 }
 
 // Read extracts the owner from value, which is the value of the hash field if the path has one.
@@ -33,22 +34,16 @@ type Result struct {
 // Read returns Unreadable with Work > limit. The result, including Work, depends only on the path,
 // value, limit and level, which is the cluster's apply level.
 func (p *Path) Read(buf, value []byte, limit int64, level int) Result {
-	c := newCursor(value, limit)
+	c := cursor{data: value, limit: limit, failed: len(value) >= math.MaxInt32} // offsets have 32 bits
 	c.strict = level >= strictLevel
 	if p.field != nil && len(value) > 0 {
 		c.selected = 1
 	}
+	c.spend(readWork)
 
 	r := c.follow(buf, p.layers)
-	r.trail = p.names[:r.selected]
+	r.names = p.names
 	return r
-}
-
-// newCursor returns a cursor at the start of value, and charges for the call of Read.
-func newCursor(value []byte, limit int64) cursor {
-	c := cursor{data: value, limit: limit, failed: len(value) >= math.MaxInt32} // offsets have 32 bits
-	c.spend(readWork)
-	return c
 }
 
 // follow applies layers to all of c.data.

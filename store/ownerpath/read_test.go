@@ -220,6 +220,9 @@ func FuzzRead(f *testing.F) {
 		if first.Work > highLimit {
 			return
 		}
+		if first.Kind != ownerpath.Owned && ownerpath.Unowned([]ownerpath.Result{first}, ownerpath.NewestLevel) != first.Kind {
+			t.Fatalf("a single path does not decide the kind: %+v", first)
+		}
 		if old := p.Read(nil, value, highLimit, 1); want != unreadable && outcome(old) != want || old.Work > first.Work {
 			t.Fatalf("level 1: got %q for %d, want %q for at most %d", outcome(old), old.Work, want, first.Work)
 		}

@@ -34,8 +34,8 @@ func Unowned(results []Result, level int) Kind {
 
 // explainedBy reports whether other is Anonymous and has passed the member at which r stopped.
 func (r Result) explainedBy(other Result) bool {
-	n := len(r.trail)
-	return other.Kind == Anonymous && len(other.trail) >= n && slices.Equal(other.trail[:n], r.trail)
+	n := r.selected
+	return other.Kind == Anonymous && other.selected >= n && slices.Equal(other.names[:n], r.names[:n])
 }
 
 // principalNames are the endings of the names under which applications keep a record that

@@ -116,6 +116,24 @@ func TestOrdinaryValuesStayReadable(t *testing.T) {
 	}
 }
 
+// The security contexts were written by the Jackson modules of Spring Security 7.2.
+func TestRecordedSpringJSON(t *testing.T) {
+	const oidcPath = "@json/authentication/principal/idToken/claims/sub"
+	for _, c := range []struct{ name, path, want string }{
+		{"spring-json", springPath, "=42"},
+		{"spring-json", oidcPath, unreadable},
+		{"spring-json-oidc", springPath, unreadable},
+		{"spring-json-oidc", oidcPath, "=42"},
+		{"spring-json-oidc", "@json/authentication/principal/idToken/claims/email", unreadable},
+		{"spring-json-empty", springPath, anonymous},
+		{"spring-json-empty", oidcPath, anonymous},
+	} {
+		if got := readAt(t, 2, c.path, string(librarySession(t, c.name))); got != c.want {
+			t.Errorf("%s in %s: got %q, want %q", c.path, c.name, got, c.want)
+		}
+	}
+}
+
 // unowned classifies value under the paths, which are separated by spaces.
 func unowned(t *testing.T, level int, paths, value string) ownerpath.Kind {
 	t.Helper()
