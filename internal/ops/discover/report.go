@@ -141,6 +141,7 @@ Then log in, load a page, log out and log in again. If you do not stay logged in
 	nextStep = `
 Next, run "holdfast session revoke --owner USER" to log a user out everywhere. It also blocks the
 user's logins for an hour. From an application, send "SESSION REVOKE ` + policyName + ` USER BLOCK 3600".
+With TOMBSTONE 0, the logout is certain only with "--block 24h" or "BLOCK 86400".
 `
 )
 
