@@ -102,9 +102,15 @@ func command(t testing.TB, l sessions.Library, port int) (path string, args []st
 	file := filepath.Join(dir, l.Program)
 	switch filepath.Ext(file) {
 	case ".js":
+		testkit.InstallNode(t, filepath.Join(dir, "demo")) // for node/passport.js
 		testkit.InstallNode(t, filepath.Dir(file))
 		return "node", append([]string{file}, l.Args...)
 	case ".py":
+		if l.PyPI {
+			python := append(clientlib.Python(t, file), l.Args...)
+			return python[0], python[1:]
+		}
+
 		// Debian installs its Python packages for this interpreter.
 		return "/usr/bin/python3", append([]string{file}, l.Args...)
 	case ".php":

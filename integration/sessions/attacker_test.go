@@ -3,11 +3,16 @@ package sessions_test
 import (
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/holdfast/holdfast/integration/sessions"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
 // An attacker with a copy of the cookie holds a request for longer than TOMBSTONE.
@@ -25,6 +30,106 @@ func (f *policyFixture) revocationOutlastsTombstone(t *testing.T) {
 		s.list(t, 0)
 		s.wantEnded(t, old)
 	}
+}
+
+// The attacker holds a request and logs out, so the revocation finds no session. The request ends
+// after both TOMBSTONE and the block have passed.
+func (f *policyFixture) logoutDoesNotEvadeRevocation(t *testing.T) {
+	f.reset(t)
+	sites := f.where(func(s *site) bool { return s.hasOwner() && s.hasTombstone() })
+	var finish []func() *browser
+	for _, s := range sites {
+		s.setPolicy(t)
+		finish = append(finish, s.race(t, byLogout))
+		s.revoke(t, 0, "BLOCK", "1")
+		s.setPolicy(t, "TOMBSTONE", "1") // only now, because a slow machine could miss that second
+	}
+
+	waitOut(t, 1, f.now)
+	for i, s := range sites {
+		old := finish[i]()
+		s.list(t, 0)
+		s.wantEnded(t, old)
+	}
+}
+
+// This is the same attack without a slow backend. Node.js does not limit the time to send a
+// response, so the attacker holds the request by not reading a download. The bystander, whose
+// sessions are not revoked, is the control.
+func (f *policyFixture) stalledDownloadDoesNotEvadeRevocation(t *testing.T) {
+	f.reset(t)
+	s := f.site("web")
+	s.setPolicy(t)
+	attacker, control := s.browser(owner).logIn(t), s.browser(bystander).logIn(t)
+
+	var downloads []io.Reader
+	for _, b := range []*browser{attacker, control} {
+		resp, err := b.clone().client.Get(s.url + "/download")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { resp.Body.Close() })
+		downloads = append(downloads, resp.Body)
+		byLogout(t, s, b.clone())
+	}
+
+	s.revoke(t, 0, "BLOCK", "1")
+	s.setPolicy(t, "TOMBSTONE", "1")
+	waitOut(t, 1, f.now)
+	wantAnonymous(t, attacker, control)
+
+	if _, err := io.Copy(io.Discard, io.MultiReader(downloads...)); err != nil {
+		t.Fatal(err)
+	}
+	wantLoggedIn(t, control)
+	wantAnonymous(t, attacker)
+}
+
+// Django's SentinelClient reads sessions from a replica. If that replica is cut off from its peers,
+// it misses a revocation, and so must not answer from its own copy.
+func TestIsolatedReplicaDoesNotServeRevokedSession(t *testing.T) {
+	needFull(t)
+	t.Parallel()
+	if !testkit.Sandbox(t) {
+		return
+	}
+	network := testkit.NewNetwork(t, 3)
+	django := sessions.Library{Name: "django", Program: "python/django_app.py", PyPI: true}
+
+	for name, flags := range map[string][]string{"default": nil, "redis": {"--replica-mode", "redis"}} {
+		t.Run(name, func(t *testing.T) {
+			network.MustSet()
+			c := harness.StartStableCluster(t, testkit.ClusterOptions{Network: network, Args: flags})
+			s := fixtureFor(t, c).startSite(t, django, 0, "REPLICA_READS=1")
+			s.setPolicy(t)
+			attacker, other := s.browser(owner).logIn(t), s.browser(bystander).logIn(t)
+
+			network.MustSet(network.Isolate(replicaInUse(t, c))...)
+			s.revoke(t, 1, "BLOCK", "600")
+			for range 3 {
+				wantAnonymous(t, attacker)
+			}
+
+			network.MustSet()
+			c.WaitHealthy(clusterTimeout)
+			wantAnonymous(t, attacker)
+			wantLoggedIn(t, other)
+		})
+	}
+}
+
+// replicaInUse returns the index of the replica that has a client whose last command was GET.
+func replicaInUse(t *testing.T, c *testkit.Cluster) int {
+	t.Helper()
+	master := c.WaitMaster(clusterTimeout)
+	for i, n := range c.Nodes {
+		clients := string(harness.MustQuery(t, n, "CLIENT", "LIST").Text)
+		if i != master && strings.Contains(clients, " cmd=get ") {
+			return i
+		}
+	}
+	t.Fatal("the application does not read from a replica")
+	return 0
 }
 
 // Rack also accepts the stored form of a session ID as a cookie, and then saves the session under a

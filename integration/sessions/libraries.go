@@ -13,6 +13,9 @@ type Library struct {
 	Program string   // script file or Go package directory of the application
 	Args    []string // application arguments
 	Popular bool     // always tested; other libraries are tested only with HOLDFAST_FULL
+	// PyPI is set if a Python application runs with the packages that integration/stacks pins,
+	// rather than with Debian's older ones.
+	PyPI bool
 	// Direct is set for libraries without Sentinel support. They connect to a node whose
 	// replica-mode is set to "forward".
 	Direct bool

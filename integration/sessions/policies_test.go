@@ -31,6 +31,7 @@ func TestSessionPolicies(t *testing.T) {
 	t.Run("VisitorHasNoMaxAge", f.visitorHasNoMaxAge)
 	t.Run("PageViewSkipsRenewal", f.pageViewSkipsRenewal)
 	t.Run("LocksAndCacheMatchRedis", f.locksAndCacheMatchRedis)
+	t.Run("StalledDownloadDoesNotEvadeRevocation", f.stalledDownloadDoesNotEvadeRevocation)
 	f.runCommon(t)
 }
 
@@ -72,6 +73,7 @@ func (f *policyFixture) runCommon(t *testing.T) {
 	t.Run("LoginEndsOldestSession", f.loginEndsOldestSession)
 	t.Run("EndIsFinal", f.endIsFinal)
 	t.Run("RevocationOutlastsTombstone", f.revocationOutlastsTombstone)
+	t.Run("LogoutDoesNotEvadeRevocation", f.logoutDoesNotEvadeRevocation)
 	t.Run("RackCopyEndsWithSession", f.rackCopyEndsWithSession)
 	t.Run("BlockStopsRequestsInFlight", f.blockStopsRequestsInFlight)
 	t.Run("IDChangeEscapesWithoutBlock", f.idChangeEscapesWithoutBlock)
@@ -81,9 +83,13 @@ func (f *policyFixture) runCommon(t *testing.T) {
 
 // Every policy in the guides, the reference and the README is one that a test runs.
 func TestDocumentedPoliciesAreTested(t *testing.T) {
-	text := harness.ReadRepoFile(t, policyGuide) + harness.ReadRepoFile(t, policyReference) + harness.ReadRepoFile(t, "README.md")
-	text = strings.Replace(text, sampleDiscovery(t), "", 1)
-	tested := slices.Concat(policyLibraries, springPolicyLibraries, fullPolicyLibraries, []sessions.Library{{Name: oauth2Proxy}})
+	var pages strings.Builder
+	for _, page := range []string{policyGuide, policyReference, buttonGuide, "README.md"} {
+		pages.WriteString(harness.ReadRepoFile(t, page))
+	}
+	text := strings.Replace(pages.String(), sampleDiscovery(t), "", 1)
+	tested := slices.Concat(policyLibraries, springPolicyLibraries, fullPolicyLibraries,
+		[]sessions.Library{fastapiUsers, {Name: springJSON}, {Name: oauth2Proxy}})
 	for _, line := range regexp.MustCompile(`(?m)^ *SESSION POLICY SET .*`).FindAllString(text, -1) {
 		if !slices.ContainsFunc(tested, func(l sessions.Library) bool {
 			return slices.Equal(splitCommand(line), documentedPolicy(t, policyReference, l.Name))

@@ -22,14 +22,14 @@ const (
 
 // policyLibraries lists the application for each policy in the reference, by the policy's name.
 var policyLibraries = []sessions.Library{
-	{Name: "web", Program: "demo/app.js"},
+	{Name: "web", Program: "node/passport.js"},
 	{Name: "php", Program: "php/phpredis.php"},
 	{Name: "laravel", Program: "php/laravel.php"},
 	{Name: "symfony", Program: "php/symfony_security.php"},
-	{Name: "django", Program: "python/django_app.py"},
+	{Name: "django", Program: "python/django_app.py", PyPI: true},
 	{Name: "rack", Program: "ruby/warden_app.rb"},
-	{Name: "flask", Program: "python/flask_login_app.py"},
-	{Name: "flask-renew", Program: "python/flask_login_app.py", Args: []string{"renew"}},
+	{Name: "flask", Program: "python/flask_login_app.py", PyPI: true},
+	{Name: "flask-renew", Program: "python/flask_login_app.py", Args: []string{"renew"}, PyPI: true},
 	{Name: "scs", Program: "go/scs"},
 }
 
@@ -212,6 +212,9 @@ func (s *site) revoke(t *testing.T, want int64, options ...string) {
 	reply := s.do(t, append([]string{"SESSION", "REVOKE", s.Name, owner}, options...)...)
 	if m := reply.Map(); m["ended"].Int() != want || m["remaining"].Int() != 0 || m["unreadable"].Int() != 0 {
 		t.Fatalf("%s: SESSION REVOKE = %v, want %d ended and no others", s.Name, reply, want)
+	}
+	if certain := reply.Map()["certain"].Int() == 1; certain != s.hasTombstone() {
+		t.Errorf("%s: SESSION REVOKE = %v, want certainty only with tombstones", s.Name, reply)
 	}
 }
 

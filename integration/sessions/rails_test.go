@@ -72,11 +72,12 @@ func TestRailsRevocationHoldsAgainstAttacker(t *testing.T) {
 // protectedCluster is a cluster that requires passwords on the data and Sentinel ports.
 type protectedCluster struct{ *testkit.Cluster }
 
-func startProtectedCluster(t *testing.T, network *testkit.Network) protectedCluster {
+func startProtectedCluster(t *testing.T, network *testkit.Network, flags ...string) protectedCluster {
 	t.Helper()
+	passwords := []string{"--requirepass", dataPassword, "--sentinel-requirepass", sentinelPassword}
 	c := protectedCluster{testkit.NewCluster(t, testkit.ClusterOptions{
 		Network: network,
-		Args:    append(harness.StableFlags(), "--requirepass", dataPassword, "--sentinel-requirepass", sentinelPassword),
+		Args:    slices.Concat(harness.StableFlags(), passwords, flags),
 	})}
 	for _, n := range c.Nodes {
 		n.Start()

@@ -49,11 +49,8 @@ var (
 func python(script string) func(*testing.T, string) []string {
 	return func(t *testing.T, settings string) []string {
 		t.Helper()
-		return []string{
-			"env", "SETTINGS=" + settings, "PYTHONPATH=" + clientlib.Built(t, "python/target"),
-			"/usr/bin/python3", "-S", // ignore the packages that Debian has installed
-			harness.RepoPath("integration/stacks/python/" + script),
-		}
+		command := clientlib.Python(t, harness.RepoPath("integration/stacks/python/"+script))
+		return append([]string{"env", "SETTINGS=" + settings}, command...)
 	}
 }
 

@@ -20,6 +20,13 @@ func Built(t testing.TB, dir string) string {
 	return path
 }
 
+// Python returns the command line that runs a script with the packages that integration/stacks
+// pins, and without those that Debian has installed.
+func Python(t testing.TB, script string) []string {
+	t.Helper()
+	return []string{"env", "PYTHONPATH=" + Built(t, "python/target"), "/usr/bin/python3", "-S", script}
+}
+
 // Java returns the command line that runs a class from a directory that Built accepts. The JVM is
 // tuned to start quickly and to share the machine with many others.
 func Java(t testing.TB, dir, class string) []string {

@@ -6,11 +6,23 @@
 
 const { once } = require('node:events');
 const http = require('node:http');
-const { app, redis } = require('./app');
+const { RedisStore } = require('connect-redis');
+const Redis = require('ioredis');
+const { createApp } = require('./app');
 
 const POLICY = 'SESSION POLICY SET web PREFIX sess: OWNER @json/passport/user TOMBSTONE 86400 MAXAGE 43200';
 
-const site = http.createServer(app);
+const { SENTINELS = '127.0.0.1:26379,127.0.0.1:26380,127.0.0.1:26381' } = process.env;
+
+const redis = new Redis({
+  name: 'mymaster',
+  sentinels: SENTINELS.split(',').map((address) => {
+    const [host, port] = address.split(':');
+    return { host, port: Number(port) };
+  }),
+});
+
+const site = http.createServer(createApp(new RedisStore({ client: redis }), 1800));
 const backend = http.createServer();
 const url = (server) => `http://127.0.0.1:${server.address().port}`;
 const command = (line) => redis.call(...line.split(' '));

@@ -6,6 +6,7 @@ import urllib.request
 from socketserver import ThreadingMixIn
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
+from redis import Redis
 from redis.backoff import ExponentialBackoff
 from redis.cluster import ClusterNode, RedisCluster
 from redis.exceptions import ConnectionError, TimeoutError
@@ -33,6 +34,16 @@ RETRY_OPTIONS = {
 }
 
 
+class RetryingRedis(Redis):
+    """The client guide's replacement for RETRY_OPTIONS, with which redis-py 8 would keep dialing a
+    dead master."""
+
+    def execute_command(self, *args, **options):
+        execute = super().execute_command
+        retry = RETRY_OPTIONS["retry"]
+        return retry.call_with_retry(lambda: execute(*args, **options), lambda error: None)
+
+
 class Cluster:
     """A Redis Cluster client that is recreated after an error, because redis-py 4.3.4 cannot
     discover the new master once a node has died."""
@@ -57,7 +68,7 @@ def client():
     Cluster client if CLUSTER is set."""
     if "CLUSTER" in os.environ:
         return Cluster()
-    return Sentinel(SENTINELS).master_for(MASTER_NAME, db=DATABASE, **RETRY_OPTIONS)
+    return Sentinel(SENTINELS).master_for(MASTER_NAME, db=DATABASE, redis_class=RetryingRedis)
 
 
 def handle_page(path, user, session, renew, end):

@@ -2,7 +2,6 @@
 application does that itself if its argument is "renew"."""
 
 import sys
-import uuid
 
 from flask import Flask, request, session
 from flask_login import LoginManager, UserMixin, current_user, login_required, login_user, logout_user
@@ -22,9 +21,15 @@ Session(app)
 LoginManager(app).user_loader(User)
 
 
+@app.before_request
+def choose_language():
+    """Gives a visitor a session, which then outlives a logout."""
+    session.setdefault("language", "en")
+
+
 def renew():
     if "renew" in sys.argv:
-        session.sid = str(uuid.uuid4())
+        app.session_interface.regenerate(session)
 
 
 @app.post("/login")
@@ -32,8 +37,8 @@ def renew():
 def login():
     if request.path == "/slow-login":
         work()
-    renew()
     login_user(User(request.args["user"]))
+    renew()
     return page()
 
 

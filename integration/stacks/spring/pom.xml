@@ -16,6 +16,16 @@
       </properties>
       <build>
         <directory>target/boot3</directory>
+        <plugins>
+          <plugin>
+            <artifactId>maven-compiler-plugin</artifactId>
+            <configuration>
+              <excludes>
+                <exclude>shop/SingleSignOn.java</exclude>
+              </excludes>
+            </configuration>
+          </plugin>
+        </plugins>
       </build>
       <dependencies>
         <dependency>
@@ -44,6 +54,14 @@
         <dependency>
           <groupId>org.springframework.boot</groupId>
           <artifactId>spring-boot-starter-session-data-redis</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-security-oauth2-client</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>redis.clients</groupId>
+          <artifactId>jedis</artifactId>
         </dependency>
       </dependencies>
     </profile>

@@ -1,5 +1,6 @@
 package shop;
 
+import com.fasterxml.jackson.annotation.JsonValue;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
@@ -79,10 +80,16 @@ public class Pages {
      * Holds a request in the only window in which it can undo a logout: Spring Session serializes
      * attributes after checking that the session exists, and before writing it.
      */
-    private static class SlowAttribute implements Serializable {
+    private static final class SlowAttribute implements Serializable {
         private void writeObject(ObjectOutputStream out) throws IOException {
             work();
             out.defaultWriteObject();
+        }
+
+        @JsonValue
+        String toJson() throws IOException {
+            work();
+            return "";
         }
     }
 }
