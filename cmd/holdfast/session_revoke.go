@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store/session"
 )
 
@@ -50,7 +51,7 @@ func (r *revoker) revoke(ctx context.Context) error {
 		return usagef("--block must be a whole number of seconds, from 0 to ten years")
 	}
 
-	started := time.Now()
+	started := time.UnixMilli(clock.System{}.WallMilli())
 	tasks, err := r.run(ctx, r.revokeAll)
 	certain := r.printPolicies(tasks) && err == nil
 
@@ -126,7 +127,7 @@ func (r *revoker) revokeAll(ctx context.Context, task *policyTask) error {
 }
 
 // explainUncertainty returns why a revocation that has left no session is not certain. policy is
-// nil if the policy's settings are unavailable. They come from one shard, whereas result covers all.
+// nil if the policy's settings are unavailable. They are one shard's, whereas result covers all.
 func explainUncertainty(result, policy fields, block time.Duration) error {
 	const (
 		day     = session.RevocationSeconds * time.Second
