@@ -348,7 +348,7 @@ func (x *sessionRules) retain(t *session.Table, e entry, s *session.Session, v *
 	// An unreadable value stays with the previous owner, but may just as well be somebody else's
 	// login.
 	if x.tx.Level() >= 2 {
-		x.setUnreadable(t, s.Key, v.kind == ownerpath.Unreadable)
+		x.setUnreadable(t, s.Key, v.reported() == ownerpath.Unreadable)
 	}
 	return true
 }
@@ -376,6 +376,7 @@ func (x *sessionRules) admit(t *session.Table, e entry, key session.Key, v *valu
 	case x.isBlocked(t, e, v.owner) || x.evadesMaxAge(t, e, v.owner):
 		x.addTombstone(t, key.ID.WithSlot(e.key()), v.owner, session.Deleted) // the request may save the session again
 	default:
+		x.setUnreadable(t, key, v.doubtful)
 		return x.begin(t, key, v.owner, cmp.Or(x.since, x.tx.now)), true
 	}
 	x.save()

@@ -110,14 +110,25 @@ type valueOwner struct {
 	kind  ownerpath.Kind
 	owner session.Owner // set if kind is Owned
 	work  int64
+	// doubtful is set if the owner may be only an encoding of the user's name. Such a value is a
+	// session, so that nobody evades the rules by choosing an odd name, but counts as unreadable.
+	doubtful bool
 	// fragment is set for a hash that the write has created. A library that saves only the changed
 	// fields recreates an ended session in this way, without its owner.
 	fragment bool
 }
 
-// readOwner reads the owner of a value in the given scope. The first path that finds an owner wins.
-// Otherwise ownerpath.Unowned decides. level is the apply level. buf is scratch space and may be
-// nil.
+// reported returns how the value is counted.
+func (v *valueOwner) reported() ownerpath.Kind {
+	if v.doubtful {
+		return ownerpath.Unreadable
+	}
+	return v.kind
+}
+
+// readOwner reads the owner of a value in the given scope. The first path that finds an owner wins,
+// and then the first that finds a doubtful one. Otherwise ownerpath.Unowned decides. level is the
+// apply level. buf is scratch space and may be nil.
 func (s *seeds) readOwner(scope *session.Scope, v Value, level int, buf []byte) valueOwner {
 	switch {
 	case v.typ == TypeString && v.size == 0: // some libraries create a key empty and then rename it
@@ -137,16 +148,21 @@ func (s *seeds) readOwner(scope *session.Scope, v Value, level int, buf []byte) 
 			result.work += ChangeWork
 		}
 		read := path.Read(buf, field.Value, maxOwnerWork-result.work, level)
-		switch result.work += read.Work + sessionHashWork*int64(len(read.Owner)); {
+		result.work += read.Work + sessionHashWork*int64(len(read.Owner)+len(read.Doubtful))
+		switch {
 		case result.work > maxOwnerWork:
 			return valueOwner{kind: ownerpath.Unreadable, work: result.work}
 		case read.Kind == ownerpath.Owned:
 			return valueOwner{kind: ownerpath.Owned, owner: session.OwnerOf(read.Owner), work: result.work}
+		case read.Doubtful != nil && !result.doubtful:
+			result.kind, result.owner, result.doubtful = ownerpath.Owned, session.OwnerOf(read.Doubtful), true
 		}
 		reads = append(reads, read)
 	}
 
-	result.kind = ownerpath.Unowned(reads, level)
+	if !result.doubtful {
+		result.kind = ownerpath.Unowned(reads, level)
+	}
 	return result
 }
 
@@ -168,12 +184,13 @@ func (s *seeds) ownerField(path *ownerpath.Path, v Value) (field collection.Fiel
 func (r *Reader) Classify(scope *session.Scope, e *Entry) ownerpath.Kind {
 	v := r.store.seeds.readOwner(scope, e.borrow(), r.Level(), nil)
 	r.Spend(v.work)
-	return v.kind
+	return v.reported()
 }
 
 // Classify is like Reader.Classify.
 func (f *Frozen) Classify(scope *session.Scope, rec *Record) ownerpath.Kind {
-	return f.seeds.readOwner(scope, rec.Value, f.system.Level, nil).kind
+	v := f.seeds.readOwner(scope, rec.Value, f.system.Level, nil)
+	return v.reported()
 }
 
 // SessionStats returns the statistics of all policies, sorted by name.

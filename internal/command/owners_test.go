@@ -47,5 +47,10 @@ func TestDoubtfulSessionsAreUnreadable(t *testing.T) {
 		if got := reply.Elems()[5].Int64(); got != int64(want.unreadable) {
 			t.Errorf("level %d: the revocation reports %d unreadable keys, want %d", level, got, want.unreadable)
 		}
+
+		// Nobody escapes a revocation by choosing a name that looks like an encoding.
+		m.want(t, "*", "SESSION REVOKE web", "\x03alic\xe5")
+		m.want(t, ":1", "HSET s:kryo user", "\x03alic\xe5")
+		m.want(t, ":0", "EXISTS s:kryo")
 	}
 }

@@ -23,6 +23,9 @@ type Result struct {
 	Kind  Kind
 	Owner []byte // nil unless Kind is Owned
 	Work  int64  // nominal nanoseconds, and at least the number of bytes allocated
+	// Doubtful is the final string if Kind is Unreadable only because that string does not look
+	// like a name. Like Owner, it is appended to the caller's buffer.
+	Doubtful []byte
 
 	// The path has found the members names[:selected], which include its field. See Unowned.
 	names    []string
@@ -148,11 +151,9 @@ func (c *cursor) result(buf []byte, t token) Result {
 		c.fail()
 	}
 
-	if c.strict && t.kind == text && len(owner) > 0 {
-		affordable := c.spend(nameByteWork * len(owner))
-		if affordable && !isName(owner) {
-			c.fail()
-		}
+	checksName := c.strict && t.kind == text
+	if checksName {
+		c.spend(nameByteWork * len(owner))
 	}
 
 	switch {
@@ -160,6 +161,8 @@ func (c *cursor) result(buf []byte, t token) Result {
 		return Result{Kind: Unreadable, Work: c.work, selected: c.selected}
 	case len(owner) == 0:
 		return Result{Kind: Anonymous, Work: c.work, selected: c.selected}
+	case checksName && !isName(owner):
+		return Result{Kind: Unreadable, Doubtful: append(buf[:0], owner...), Work: c.work, selected: c.selected}
 	}
 	return Result{Kind: Owned, Owner: append(buf[:0], owner...), Work: c.work}
 }
