@@ -30,7 +30,7 @@ type sessionClient struct {
 	program program
 	server  server
 	owner   string
-	policy  string // "" for all policies that have an OWNER
+	policy  string // "" for all policies
 	timeout time.Duration
 
 	nodes    []string         // the addresses to try, starting with the current one
@@ -42,7 +42,7 @@ type sessionClient struct {
 func (c *sessionClient) attach(p program, cmd *cobra.Command, run func(ctx context.Context) error) *cobra.Command {
 	c.program = p
 	cmd.Flags().StringVar(&c.owner, "owner", "", "the `USER`'s ID or name, exactly as the application stores it")
-	cmd.Flags().Var(targetFlag{&c.policy}, "policy", "cover only the session policy `NAME` (default: all that have an OWNER)")
+	cmd.Flags().Var(targetFlag{&c.policy}, "policy", "cover only the session policy `NAME` (default: all)")
 	cmd.Flags().DurationVar(&c.timeout, "timeout", sessionTimeout, "keep trying for `DURATION`, as during a failover")
 
 	return c.server.attach(p, cmd, func(ctx context.Context) error {

@@ -94,7 +94,8 @@ func (r *revoker) printPolicies(tasks []*policyTask) (certain bool) {
 			fmt.Fprintf(r.program.stdout, "%s: sessions ended: %d\n", task.name, ended)
 		}
 		if task.lacksOwner() {
-			fmt.Fprintf(r.program.stdout, "%s: %s\n", task.name, skippedPolicy)
+			fmt.Fprintf(r.program.stdout, "%s: NOT CERTAIN: %s; if the user has none there, select another policy with --policy\n", task.name, skippedPolicy)
+			certain = false
 		}
 		if err := task.problem(); err != nil {
 			fmt.Fprintf(r.program.stdout, "%s: NOT CERTAIN: %v\n", task.name, err)
@@ -154,5 +155,5 @@ func explainUncertainty(result, policy fields, block time.Duration) error {
 	if block >= day {
 		return pendingf("the policy is not ready on every shard; repeat this command")
 	}
-	return pendingf("the policy is not ready on every shard, or lacks some tombstones, so %s", restore)
+	return finalf("the policy lacks some tombstones, as after a flush, or is not ready on every shard, so %s", restore)
 }

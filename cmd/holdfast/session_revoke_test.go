@@ -60,10 +60,12 @@ func TestSessionRevokeEndsAllSessionsAndBlocks(t *testing.T) {
 		t.Errorf("list: exit code %d, output %.300s", listed.code, listed.stdout)
 	}
 	wantText(t, listed.stderr, "web: only the oldest 1,000", "opaque: skipped")
+	runOn(t, addr, "session revoke --owner 24", exitFailed, "opaque: NOT CERTAIN: skipped")
+	send(t, addr, "SESSION POLICY DEL opaque")
 	runOn(t, addr, "session revoke --owner 24", exitOK, "NO SESSION WAS ENDED")
 
 	revoked := runProgram(t, nil, nil, "session", "revoke", "--owner", "42", "--server", addr)
-	wantText(t, revoked.stdout, "web: sessions ended: 2500", "api: sessions ended: 1", "opaque: skipped", "blocked until", "--block 0", loggedOut)
+	wantText(t, revoked.stdout, "web: sessions ended: 2500", "api: sessions ended: 1", "blocked until", "--block 0", loggedOut)
 	if left := send(t, addr, `SET sess:new {"user":42}`, "KEYS *").Strings(); revoked.code != exitOK || len(left) != 1 || left[0] != "sess:other" {
 		t.Errorf("exit code %d; keys left after a blocked login: %.5q", revoked.code, left)
 	}
@@ -89,8 +91,8 @@ func TestSessionRevokeExplainsWhyItIsNotCertain(t *testing.T) {
 	send(t, addr, "SESSION POLICY SET web PREFIX sess: OWNER @json/user TOMBSTONE 0")
 	runOn(t, addr, revoke+" --policy wbe", exitFailed, "the cluster has: opaque, web")
 	runOn(t, addr, revoke+" --policy opaque", exitFailed, "without an OWNER")
-	runOn(t, addr, revoke, exitFailed, "--block 24h")
-	runOn(t, addr, revoke+" --block 24h", exitOK, "")
+	runOn(t, addr, revoke+" --policy web", exitFailed, "--block 24h")
+	runOn(t, addr, revoke+" --policy web --block 24h", exitOK, "")
 
 	// One policy's doubts do not keep another policy's sessions alive.
 	send(t, addr, "SESSION POLICY SET api PREFIX api: OWNER @json TOMBSTONE 60", "SET api:1 ?", `SET sess:1 {"user":7}`)
@@ -111,7 +113,7 @@ func TestUncertaintyOfOlderOrBusyClusters(t *testing.T) {
 		"apply level 2":  {result: fields{}},
 		"still capping":  {uncertain, fields{"state": resp.BulkString("capping")}, true},
 		"were dropped":   {uncertain, fields{"state": resp.BulkString("ready"), "tombstone": tombstone, "dropped": resp.One}, false},
-		"on every shard": {uncertain, nil, true},
+		"on every shard": {uncertain, nil, false},
 	} {
 		err := explainUncertainty(c.result, c.policy, time.Hour)
 		if !strings.Contains(err.Error(), want) || isPending(err) != c.pending || isFinal(err) == c.pending {

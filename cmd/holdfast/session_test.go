@@ -60,8 +60,8 @@ func (k *keyspace) add(prefix string, values ...string) {
 	k.do(command...)
 }
 
-// discover searches for the test user and returns the output, and the options of each printed policy. It
-// checks that the output is safe, and that the server accepts the commands as they are printed.
+// discover searches for the test user and returns the output, and the options of each printed
+// policy. It checks that the output is safe, and that the server accepts the printed commands.
 func (k *keyspace) discover(code int, flags ...string) (output string, policies []string) {
 	k.t.Helper()
 	o := runProgram(k.t, nil, nil, append([]string{"session", "discover", "--owner", k.owner, "--server", k.addr}, flags...)...)
