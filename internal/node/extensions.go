@@ -43,6 +43,7 @@ type BackupConfig struct {
 	IsMaster func() bool
 	Version  string
 	Log      *slog.Logger
+	Audit    *audit.Trail
 }
 
 // Backups saves continuous backups, and serves the log to backup tools.

@@ -59,7 +59,7 @@ func openServices(r *replica, cfg *Config, later *Node) (*services, error) {
 	if build := cfg.Extensions.Backups; build != nil {
 		backups = build(&BackupConfig{
 			Settings: r.settings, Clock: r.clock, Raft: r.raft, FSM: r.fsm, Table: r.table,
-			Skipped: r.crashLoop.Skipped, IsMaster: r.roles.IsMaster, Version: r.version, Log: r.log,
+			Skipped: r.crashLoop.Skipped, IsMaster: r.roles.IsMaster, Version: r.version, Log: r.log, Audit: r.audit,
 		})
 	}
 	hub := pubsub.NewHub(hubLimits(r.settings.Config()))

@@ -163,3 +163,11 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 		t.Error("export succeeded for an unknown cluster")
 	}
 }
+
+func TestScheduledBackupIsAudited(t *testing.T) {
+	t.Parallel()
+	m := single(t, "backup-to", t.TempDir())
+	testkit.Eventually(t, soon, "the first snapshot is saved", func() error {
+		return checkContains(m.log.String(), "action=backup object=snapshot outcome=ok")
+	})
+}

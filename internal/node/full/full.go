@@ -58,7 +58,7 @@ func newBackups(c *node.BackupConfig, w backup.Writer) backups {
 	w.Pacer = c.Raft.Pacer()
 	return backups{
 		pitr.NewScheduler(pitr.SchedulerConfig{
-			Source: log, Writer: w, Settings: c.Settings, Clock: c.Clock, Log: c.Log, IsMaster: c.IsMaster,
+			Source: log, Writer: w, Settings: c.Settings, Clock: c.Clock, Log: c.Log, Audit: c.Audit, IsMaster: c.IsMaster,
 		}),
 		pitr.NewFeed(log),
 	}

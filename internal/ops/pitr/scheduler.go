@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/ops/backup"
+	"github.com/holdfast/holdfast/internal/security/audit"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
@@ -58,6 +59,7 @@ type SchedulerConfig struct {
 	IsMaster func() bool
 	Clock    clock.Clock
 	Log      *slog.Logger
+	Audit    *audit.Trail // receives an event for each saved snapshot; may be nil
 }
 
 // NewScheduler returns a Scheduler. It saves nothing until Run and Refresh are called.
@@ -123,6 +125,10 @@ func (s *Scheduler) Run(ctx context.Context) error {
 		}
 		start := s.cfg.Source.FSM.Time()
 		savedSnapshot, err := w.Save(term, from)
+		if savedSnapshot {
+			s.cfg.Audit.Record(audit.Event{Action: audit.ActionBackup, Object: "snapshot", Outcome: audit.OK, Via: audit.ViaConfigFile})
+		}
+
 		// Also prune after a failure, because the store may be full. After a conflict, the files
 		// may belong to another cluster.
 		warned := s.finishAttempt(term, start, err)

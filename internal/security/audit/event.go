@@ -36,10 +36,11 @@ const (
 	ViaConfigFile = "config-file"
 )
 
-// Actions of failed logins. The action of any other event is the name of a command.
+// The actions that are not the names of commands.
 const (
-	ActionPassword    = "auth"
-	ActionCertificate = "certificate"
+	ActionPassword    = "auth"        // a failed login with a password
+	ActionCertificate = "certificate" // a failed login with a certificate
+	ActionBackup      = "backup"      // a scheduled backup
 )
 
 // Event is one entry of the audit trail. No field may contain a secret, a key name or key contents.
