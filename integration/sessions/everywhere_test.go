@@ -21,8 +21,8 @@ import (
 const buttonGuide = "docs/guides/log-out-everywhere.md"
 
 // A caller is a client library together with its code from the guide. The code is inserted into a
-// driver from testdata/everywhere, which reads user IDs from its standard input, logs each user out,
-// and prints "ok" or the error.
+// driver from testdata/everywhere, which reads user IDs from its standard input, logs each user
+// out, and prints "ok" or the error.
 type caller struct {
 	language string // the title of the code that all clients of the language share
 	client   string // the title of the code for this client, if there is any
@@ -63,7 +63,7 @@ var (
 	javaImport = regexp.MustCompile(`(?m)^import .*;\n`)
 )
 
-// buttonCode returns the guide's pieces of code by title. A title is a comment that is not indented.
+// buttonCode returns the guide's pieces of code by title. A title is an unindented comment.
 func buttonCode(t *testing.T) map[string]string {
 	t.Helper()
 	pieces := map[string]string{}
