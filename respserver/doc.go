@@ -8,7 +8,7 @@
 //     lifecycle.go controls when it blocks, parks and closes. Package clientconn does the I/O.
 //   - input.go reads requests. dispatch.go, prechecks.go, segment.go and transaction.go execute
 //     them, using localstate.go for reads and batch.go for writes. reply.go encodes the replies.
-//   - freshness.go decides which reads may be stale.
+//   - freshness.go decides which reads may be stale. audit.go records audit events.
 //   - readahead.go keeps reading while a batch is in flight, and shortcut.go answers the commands
 //     that do not depend on the batch.
 //   - auth.go authenticates clients. cmd_*.go contain command handlers and their specs.

@@ -91,7 +91,7 @@ type finalError struct{ error }
 
 func finalf(format string, args ...any) error { return finalError{fmt.Errorf(format, args...)} }
 
-// pendingError is a failure of one policy that may end by itself.
+// pendingError is a failure of one policy that a retry may resolve.
 type pendingError struct{ error }
 
 func pendingf(format string, args ...any) error { return pendingError{fmt.Errorf(format, args...)} }
@@ -107,7 +107,7 @@ func isFinal(err error) bool {
 	if _, final := errors.AsType[finalError](err); final {
 		return true
 	}
-	if resp.Code(err) == "READONLY" { // a standby or fenced cluster, unlike a replica, says more
+	if resp.Code(err) == "READONLY" { // only a replica uses the standard message
 		return !strings.HasPrefix(err.Error(), string(resp.ErrReadOnly))
 	}
 	return resp.IsPermanent(err) && !isPending(err) && resp.Code(err) != "MOVED"
@@ -246,7 +246,7 @@ func (c *sessionClient) checkSelection(tasks []*policyTask, names []string) erro
 	case len(names) == 0:
 		return finalf("the cluster has no session policy, so it cannot tell whose sessions it holds; %s", remedy)
 	case len(tasks) == 0:
-		return finalf("--policy names no session policy; the cluster has: %s", strings.Join(names, ", "))
+		return finalf("--policy does not match any session policy; the cluster has: %s", strings.Join(names, ", "))
 	case !slices.ContainsFunc(tasks, func(t *policyTask) bool { return !t.lacksOwner() }):
 		return finalf("a session policy without an OWNER cannot tell whose sessions it holds; %s", remedy)
 	}
@@ -311,7 +311,7 @@ func (c *sessionClient) disconnect() {
 func (c *sessionClient) switchNode(ctx context.Context, err error) {
 	c.disconnect()
 
-	// The expired timeout says less than the node's previous failure.
+	// The node's previous failure is more informative than the timeout.
 	current := c.nodes[0]
 	if ctx.Err() == nil || c.failures[current] == nil {
 		c.failures[current] = err
@@ -348,7 +348,7 @@ func (t *policyTask) problem() error {
 	case t.err == nil && !t.done:
 		return errors.New("not finished")
 	case code == "NOPERM":
-		return fmt.Errorf("%w; the user needs +session|list, +session|revoke and access to all keys with the policy's prefix", t.err)
+		return fmt.Errorf("%w; the ACL user needs +session|list, +session|revoke and access to all keys with the policy's prefix", t.err)
 	case code == "TRYAGAIN":
 		return fmt.Errorf("%w; repeat this command, and free some memory if the cluster is full", t.err)
 	case code == "INCOMPLETE":

@@ -35,8 +35,8 @@ duration of --block. The command works on any node, waits for a failover to fini
 is safe to repeat.
 
 The exit code is 0 only if the user certainly has no session left, and no request in
-flight can restore one. That is also true of a user who had no session, so read the
-output if you may have mistyped the owner. Otherwise, the output says what to do.`,
+flight can restore one. Otherwise, the output says what to do. A mistyped --owner has
+no sessions and also exits with 0, so check the number of sessions ended.`,
 		Example: `  holdfast session revoke --owner 42
   holdfast session revoke --owner ann@example.com --policy web --block 24h
   holdfast session revoke --owner 42 --block 0`,
@@ -94,7 +94,7 @@ func (r *revoker) printPolicies(tasks []*policyTask) (certain bool) {
 			fmt.Fprintf(r.program.stdout, "%s: sessions ended: %d\n", task.name, ended)
 		}
 		if task.lacksOwner() {
-			fmt.Fprintf(r.program.stdout, "%s: NOT CERTAIN: %s; if the user has none there, select another policy with --policy\n", task.name, skippedPolicy)
+			fmt.Fprintf(r.program.stdout, "%s: NOT CERTAIN: %s; to leave it out, name another policy with --policy\n", task.name, skippedPolicy)
 			certain = false
 		}
 		if err := task.problem(); err != nil {
@@ -138,7 +138,7 @@ func explainUncertainty(result, policy fields, block time.Duration) error {
 
 	switch {
 	case result.number("unreadable") > 0:
-		return finalf(`unreadable keys: %d; any of them may be a session of this user, so see "holdfast runbook session-owners-not-found"`,
+		return finalf(`unreadable keys: %d, any of which may be a session of this user; see "holdfast runbook session-owners-not-found"`,
 			result.number("unreadable"))
 	case !reported:
 		return finalf("the cluster is below apply level 2 and cannot confirm a logout; finish upgrading all nodes, and repeat this command")

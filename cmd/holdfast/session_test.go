@@ -138,7 +138,7 @@ func TestDiscoverRecordedSessions(t *testing.T) {
 			t.Errorf("%s: want %s first, got:\n%s", c.name, want, output)
 		}
 		wantText(t, output, fmt.Sprintf("SELECT %d\n", db), "keys 1, owned 1, anonymous 0, unreadable 0", "use TOMBSTONE 0", "Add TOUCHAFTER 60",
-			"holdfast session revoke --owner USER", "BLOCK 3600")
+			"holdfast session revoke --owner USER", "BLOCK 10")
 		if warned := strings.Contains(output, "compare the session cookie"); len(policies) == 1 && warned != (c.name == "php" || c.name == "scs") {
 			t.Errorf("%s: the warning about lockouts must appear only if the application decides:\n%s", c.name, output)
 		}

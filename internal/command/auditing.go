@@ -117,9 +117,9 @@ func (r *Result) Denied() bool {
 	return false
 }
 
-// Accepted reports whether the node has taken the arguments for what the syntax says they are. That
-// is not so after an error or if the reply counts zero matches. An argument may then be a secret
-// that was typed in the wrong position, so a description must not show it.
+// Accepted reports whether the node has accepted the arguments. It is false after an error or if
+// the reply counts zero matches. An argument may then be a secret that was typed in the wrong
+// position, so a description must not show it.
 func (r *Result) Accepted() bool {
 	if r.Reply.IsError() {
 		return r.InDoubt()

@@ -55,7 +55,7 @@ from its first master. There are two ways to change one:
 
 ~holdfast status~ warns about each difference between the cluster and a node's configuration. Shards
 and standbys are separate clusters, so change each of them. A restored cluster applies the edits that
-were made after the backup.
+were made after the backup. An edit that would undo a session revocation is not applied.
 `
 
 // document generates the contents of docs/reference/configuration.md.

@@ -2,7 +2,7 @@
 // about keys or policies.
 //
 // A path such as @json/passport/user is a list of steps. A format step opens a string; @zlib,
-// @gzip and @rails yield another string, and @text takes the whole string for the owner. Any other
+// @gzip and @rails yield another string, and @text treats the whole string as the owner. Any other
 // step selects a member by its string, symbol or integer key, by its index, or by the bare name of
 // a field, property, attribute or instance variable.
 //

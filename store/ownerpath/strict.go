@@ -8,7 +8,7 @@ import (
 )
 
 // strictLevel is the apply level that introduced @text and the rules in this file. Each rule makes
-// a value Unreadable that release 0.1.0 takes for anonymous, or for the session of another owner.
+// a value Unreadable that release 0.1.0 treats as anonymous or as another owner's session.
 const strictLevel = 2
 
 // NewestLevel is the apply level for tools that read values outside of a cluster.

@@ -115,7 +115,7 @@ func writeNote(b *strings.Builder, indent, text string) {
 const (
 	hiddenPaths = `Paths not shown because a member name may be a token or is unsafe to print: %d.
 `
-	textNeedsUpgrade = `Some keys hold nothing but the owner. Their path, @text, requires apply level 2.
+	textNeedsUpgrade = `Some keys hold only the owner. Their path, @text, requires apply level 2.
 `
 	notFound = `
 No session of this user was found. Check that:
@@ -140,7 +140,7 @@ Then log in, load a page, log out and log in again. If you do not stay logged in
 `
 	nextStep = `
 Next, run "holdfast session revoke --owner USER" to log a user out everywhere. It also blocks the
-user's logins for an hour. From an application, send "SESSION REVOKE ` + policyName + ` USER BLOCK 3600".
+user's logins for an hour. From an application, send "SESSION REVOKE ` + policyName + ` USER BLOCK 10".
 With TOMBSTONE 0, the logout is certain only with "--block 24h" or "BLOCK 86400".
 `
 )

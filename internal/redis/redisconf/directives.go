@@ -6,7 +6,7 @@ var Durable = &Reason{Superseded, "every write is persisted on a majority of nod
 // Reasons why directives have no effect. They appear in logs, check-config output and the docs.
 var (
 	gracefulShutdown = &Reason{Superseded, "a master hands over leadership before it shuts down, and no acknowledged write is lost"}
-	replicaMode      = &Reason{NotApplicable, "replica-mode decides whether a replica forwards writes to the master or rejects them"}
+	replicaMode      = &Reason{NotApplicable, "the replica-mode directive decides whether a replica forwards writes to the master or rejects them"}
 	validatesDumps   = &Reason{Superseded, "RESTORE always validates the whole payload"}
 	hidesUserData    = &Reason{Superseded, "the log never contains user data"}
 	neverChanged     = &Reason{NotApplicable, "Holdfast never allows CONFIG SET to change dir or dbfilename"}

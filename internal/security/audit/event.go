@@ -50,7 +50,7 @@ type Event struct {
 	Action  string
 	Object  string
 	Outcome Outcome
-	Via     string // how the action has reached the node
+	Via     string // how the action reached the node
 	Detail  string
 	Code    string // the first word of the error reply, if any
 
