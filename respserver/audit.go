@@ -69,7 +69,7 @@ func (c *client) recordEvent(e *audit.Event, via string) {
 	case via == "":
 		e.Via = audit.ViaData
 	}
-	c.srv.cfg.Audit.Record(*e)
+	c.srv.cfg.Audit.RecordOrWait(*e)
 }
 
 // via returns the argument to recordEvent for the command that is being dispatched or executed.

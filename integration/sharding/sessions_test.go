@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -59,9 +60,9 @@ func TestRevocationCoversMigratingSessions(t *testing.T) {
 	f[0].expect("SESSION REVOKE web eve", "shard "+id)
 }
 
-// A revocation that spans shards is one audit event, on the node that the client is connected to.
-// The shards' polling of each other is none.
-func TestRevocationIsAuditedOnce(t *testing.T) {
+// A revocation that spans shards is logged with its user by the node that the client is connected
+// to, and as a SHARD REVOKE by each shard. The shards' polling of each other is not logged.
+func TestRevocationIsAuditedOnEveryShard(t *testing.T) {
 	long(t)
 	f := startThirds(t, layout{flags: append([]string{"--user", "ops on >pw ~* +@all"}, withPolicy...)})
 	for _, tag := range thirds {
@@ -81,6 +82,12 @@ func TestRevocationIsAuditedOnce(t *testing.T) {
 			return cmp.Or(err, testkit.Check(bytes.Contains(log, []byte("action=slowlog|reset")), "not logged"))
 		})
 		events = append(events, regexp.MustCompile(`user=.*action=\w+\|(revoke|watch|info|stage) .*`).FindAllString(string(log), -1)...)
+	}
+
+	total := len(events)
+	events = slices.DeleteFunc(events, func(e string) bool { return strings.Contains(e, "action=shard|revoke") })
+	if relayed := total - len(events); relayed < len(f) {
+		t.Errorf("%d shards have logged their part, want %d", relayed, len(f))
 	}
 	want := "user=ops client=" + c.Addr() + " action=session|revoke"
 	if len(events) != 1 || !strings.HasPrefix(events[0], want) || !strings.Contains(events[0], "ended=3") {

@@ -27,7 +27,7 @@ type Audit struct {
 	Never bool
 	// Skip, if not nil, reports whether a call is excluded because it only observes.
 	Skip func(args [][]byte) bool
-	// Relayed marks a command by which nodes carry out another command that has its own event. It
+	// Relayed marks a command by which nodes execute another command that has its own event. It
 	// is excluded if the caller has logged in as masteruser.
 	Relayed bool
 	// Describe, if not nil, selects what the event of a call shows.

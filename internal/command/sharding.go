@@ -80,7 +80,7 @@ func ShardSpecs() []*Spec {
 		},
 		{
 			Name: "revoke", Arity: -4, Complexity: "As for SESSION REVOKE", Syntax: revokeSyntax, Secret: hideFrom(3),
-			Summary: "Executes SESSION REVOKE on this shard only.", Audit: Audit{Relayed: true, Describe: describeRevocation},
+			Summary: "Executes SESSION REVOKE on this shard only.", Audit: Audit{Describe: describeRevocation},
 			Do: Writes(parseRevocation, func(tx *store.Tx, op *session.Revocation) resp.Value {
 				return onThisShard(&tx.Reader, func() resp.Value { return revokeSessions(tx, op) })
 			}),

@@ -57,7 +57,7 @@ func (s *Scripts) Finished(client []byte, rolledBack bool) {
 		if rolledBack && call.event.Outcome == OK {
 			call.event.Outcome = Aborted
 		}
-		s.trail.record(&call.event, call.times)
+		s.trail.record(&call.event, call.times, false)
 	}
 	s.calls = nil
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -20,13 +21,15 @@ const (
 	maxKinds     = 100 // kinds that are told apart by user and host
 )
 
-// Limits on the events that wait for a slow log. Further events are summarized.
+// Limits on the events that wait for a slow log. Further events are summarized, unless their
+// client waits; see RecordOrWait.
 const (
 	maxQueuedPerSource = 8 << 10
 	maxQueued          = 32 << 10
 )
 
-// flushTimeout is how long a stopping Trail waits for a slow log.
+// flushTimeout is how long a stopping Trail waits for a slow log, and how long the log may accept
+// no record before it counts as blocked.
 const flushTimeout = time.Second
 
 // Trail logs events in the background. An event is logged either individually or as part of a
@@ -35,6 +38,9 @@ type Trail struct {
 	handler slog.Handler
 	clock   clock.Clock
 	arrived chan struct{}
+	emptied wake.Signal  // broadcast when the queue has been emptied
+	written atomic.Int64 // number of records that the handler has accepted
+	blocked atomic.Bool  // the handler has not accepted a record for flushTimeout
 
 	mu struct {
 		sync.Mutex
@@ -76,12 +82,35 @@ func New(log *slog.Logger, clk clock.Clock) *Trail {
 }
 
 // Record adds an event. It never waits for the log.
-func (t *Trail) Record(e Event) { t.record(&e, 1) }
+func (t *Trail) Record(e Event) { t.record(&e, 1, false) }
 
-// record adds n occurrences of an event, which share one line.
-func (t *Trail) record(e *Event, n int) {
+// RecordOrWait is like Record, but waits for room in the queue unless the event is rate-limited or
+// the log is blocked. Otherwise, a client could hide the details of one action by outrunning the
+// log with harmless ones.
+func (t *Trail) RecordOrWait(e Event) {
 	if t == nil {
 		return
+	}
+
+	for {
+		emptied, written := t.emptied.Next(), t.written.Load()
+		if t.record(&e, 1, !e.limited() && !t.blocked.Load()) {
+			return
+		}
+
+		select {
+		case <-emptied:
+		case <-time.After(flushTimeout):
+			t.blocked.Store(t.written.Load() == written)
+		}
+	}
+}
+
+// record adds n occurrences of an event, which share one line. If needsRoom is set and the queue is
+// full, it does nothing and returns false.
+func (t *Trail) record(e *Event, n int, needsRoom bool) bool {
+	if t == nil {
+		return true
 	}
 
 	r := record{Event: *e, at: t.clock.WallMilli()}
@@ -92,29 +121,37 @@ func (t *Trail) record(e *Event, n int) {
 		*field = printable(*field)
 	}
 
+	defer wake.Notify(t.arrived)
 	t.mu.Lock()
-	if t.admitLocked(&r.Event, n) {
+	defer t.mu.Unlock()
+
+	s := t.tallyLocked(&r.Event)
+	fits := s.queued < maxQueuedPerSource && len(t.mu.queue) < maxQueued
+	if needsRoom && !fits {
+		return false
+	}
+	if s.admit(&r.Event, n, fits) {
 		t.mu.queue = append(t.mu.queue, r)
 	}
-	t.mu.Unlock()
-	wake.Notify(t.arrived)
+	return true
 }
 
-// admitLocked reports whether n occurrences of e get a line of their own. If not, it counts them
-// for a summary.
-func (t *Trail) admitLocked(e *Event, n int) bool {
+// tallyLocked returns the tally of e's source.
+func (t *Trail) tallyLocked(e *Event) *tally {
 	from := source{user: e.User, limited: e.limited(), success: e.Outcome == OK}
 	if e.Anonymous {
 		from.user = ""
 	}
-	s := t.mu.sources[from]
-	if s == nil {
-		s = &tally{kinds: map[Event]*count{}}
-		t.mu.sources[from] = s
+	if t.mu.sources[from] == nil {
+		t.mu.sources[from] = &tally{kinds: map[Event]*count{}}
 	}
+	return t.mu.sources[from]
+}
 
-	fits := s.queued < maxQueuedPerSource && len(t.mu.queue) < maxQueued
-	if fits && !from.limited {
+// admit reports whether n occurrences of e get a line of their own. If not, it counts them for a
+// summary. fits says whether the queue has room.
+func (s *tally) admit(e *Event, n int, fits bool) bool {
+	if fits && !e.limited() {
 		s.queued++
 		return true
 	}
@@ -221,10 +258,13 @@ func (t *Trail) flush(ctx context.Context) {
 		s.queued = 0
 	}
 	t.mu.Unlock()
+	t.emptied.Broadcast()
 
 	for i := range queue {
 		// Unlike a Logger, this does not ask the handler whether the level is enabled.
 		_ = t.handler.Handle(ctx, queue[i].format()) // there is nowhere to report the error
+		t.written.Add(1)
+		t.blocked.Store(false)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // sink is a handler that enables no level, and blocks until resume is closed.
@@ -107,6 +108,44 @@ func TestBlockedLogLosesNoEvent(t *testing.T) {
 		}
 		if lines, _ := out.tally("object", "db*"); lines != 1 {
 			t.Error("the other user's event was summarized")
+		}
+	})
+}
+
+// A client cannot hide an action by outrunning the log, and a blocked log delays it only once.
+func TestFloodWaitsUnlessTheLogIsBlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const flood = 3 * maxQueuedPerSource
+		trail, out := start(t)
+		harmless := Event{User: "ops", Action: "slowlog|reset", Outcome: OK}
+
+		began := time.Now()
+		for range flood {
+			trail.RecordOrWait(harmless)
+		}
+		if waited := time.Since(began); waited != flushTimeout {
+			t.Errorf("a blocked log delayed the client by %v", waited)
+		}
+
+		// From here on, the log accepts one line per millisecond.
+		go func() {
+			for wake.Wait(t.Context(), time.After(time.Millisecond)) {
+				select {
+				case out.resume <- struct{}{}:
+				default:
+				}
+			}
+			close(out.resume)
+		}()
+		<-time.After(2 * window)
+		for range flood {
+			trail.RecordOrWait(harmless)
+		}
+		trail.RecordOrWait(Event{User: "ops", Action: "acl|setuser", Object: "backdoor", Outcome: OK})
+
+		<-time.After(2 * window)
+		if lines, _ := out.tally("object", "backdoor"); lines != 1 {
+			t.Error("the flood has hidden the event that followed it")
 		}
 	})
 }
