@@ -88,6 +88,7 @@ func (l *lister) printNotes(tasks []*policyTask) (searched bool) {
 		}
 		if task.lacksOwner() {
 			note(skippedPolicy)
+			searched = false
 		}
 		if len(l.sessions[task.name]) == session.MaxBatch {
 			note("only the oldest 1,000 sessions are listed")

@@ -56,7 +56,7 @@ func TestSessionRevokeEndsAllSessionsAndBlocks(t *testing.T) {
 		"SELECT 3", "SESSION POLICY SET api PREFIX api: OWNER @json TOMBSTONE 86400", "SET api:1 42 EX 1000")
 
 	listed := runProgram(t, nil, nil, "session", "list", "--owner", "42", "--server", addr)
-	if listed.code != exitOK || strings.Count(listed.stdout, "\nweb ") != 1000 || strings.Count(listed.stdout, "\napi ") != 1 {
+	if listed.code != exitFailed || strings.Count(listed.stdout, "\nweb ") != 1000 || strings.Count(listed.stdout, "\napi ") != 1 {
 		t.Errorf("list: exit code %d, output %.300s", listed.code, listed.stdout)
 	}
 	wantText(t, listed.stderr, "web: only the oldest 1,000", "opaque: skipped")
