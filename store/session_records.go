@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/store/slotmap"
 )
 
-// Session records carry the part of the session tables that a migration's target or a standby cannot
-// derive from the keys. Each starts with its kind and a name.
+// Session records carry the part of the session tables that a migration's target or a standby
+// cannot derive from the keys. Each starts with its kind and a name.
 const (
 	sessionRecord   = 's' // key name, owner, start time
 	tombstoneRecord = 't' // policy name, session.Tombstone

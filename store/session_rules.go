@@ -206,8 +206,21 @@ func (x *sessionRules) replicate(t *session.Table, ts session.Tombstone) {
 // trim makes room for the tombstone that has just been added. MaintainSessions removes any further
 // excess.
 func (x *sessionRules) trim(t *session.Table) {
-	if exceedsShare(x.tx.store, t, x.memoryLimit) {
+	const maxAttempts = 4 // an attempt frees nothing if it only promotes a tombstone or marks a gap
+	before := t.TombstoneBytes()
+	for range maxAttempts {
+		if t.TombstoneBytes() < before || !exceedsShare(x.tx.store, t, x.memoryLimit) {
+			return
+		}
 		t.DropTombstone(x.edit(1), x.tx.now, x.tx.Level())
+	}
+}
+
+// markIncomplete records that sessions have just ended without leaving tombstones. A standby gets
+// the marker from its primary.
+func (x *sessionRules) markIncomplete(t *session.Table) {
+	if t.Policy.Tombstone != 0 && x.enforcing() && x.tx.Level() >= 2 {
+		x.replicate(t, t.MarkIncomplete(x.edit(2), x.tx.now))
 	}
 }
 
@@ -514,10 +527,10 @@ func (x *sessionRules) replaced(db int) {
 
 		// A flush takes constant time, so the sessions get no tombstones.
 		x.save()
-		flushed := t.Stats(x.tx.now).Sessions
-		t.Ended[session.Flushed] += flushed
-		if flushed > 0 && t.Policy.Tombstone != 0 && x.enforcing() && x.tx.Level() >= 2 {
-			x.replicate(t, t.MarkFlushed(x.edit(2), x.tx.now))
+		stats := t.Stats(x.tx.now)
+		t.Ended[session.Flushed] += stats.Sessions
+		if stats.Sessions+stats.Unreadable > 0 || t.State == session.Indexing {
+			x.markIncomplete(t)
 		}
 
 		t.Reindex()
@@ -542,19 +555,27 @@ func (x *sessionRules) swapped(a, b int) {
 	}
 }
 
-// resyncStandby makes a standby request a full sync if it is about to get a policy whose tombstones
-// it has ignored or discarded so far. Only keys that have changed are copied again.
-func (x *sessionRules) resyncStandby(next session.Policies) {
+// policiesChanged must be called after the given policies have been replaced.
+func (x *sessionRules) policiesChanged(before session.Policies) {
 	s := x.tx.store
-	if x.tx.Level() < 2 || !s.sys.Primacy.Replicating() || s.sys.Primacy.Peer.Kind != primacy.Holdfast {
-		return
+	resync := false
+	for i := range s.sessions {
+		t := &s.sessions[i]
+		p, old := t.Policy, before.Find(t.Policy.Name)
+		if old == nil || !old.SameKeys(&p.Scope) || !old.SameOwners(&p.Scope) || old.Tombstone < p.Tombstone {
+			resync = true
+		}
+
+		// Sessions that ended under TOMBSTONE 0, even by a revocation, have left no trace.
+		if old != nil && old.Tombstone == 0 && t.Ended != (session.Counts{}).Ended {
+			x.markIncomplete(t)
+		}
 	}
 
-	lacksTombstones := func(p *session.Policy) bool {
-		old := s.sys.Policies.Find(p.Name)
-		return old == nil || old.Tombstone < p.Tombstone
-	}
-	if slices.ContainsFunc(next, lacksTombstones) {
+	// A standby has ignored, discarded or failed to derive the tombstones of such a policy, so it
+	// needs a full sync. Only keys that have changed are copied again.
+	isStandby := s.sys.Primacy.Replicating() && s.sys.Primacy.Peer.Kind == primacy.Holdfast
+	if resync && isStandby && x.tx.Level() >= 2 {
 		record := *s.sys.Import
 		record.Version += ImportVersionGap
 		record.ReplicationID = ""

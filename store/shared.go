@@ -179,8 +179,9 @@ func (tx *Tx) PutShared(changes ...SharedChange) error {
 	}
 	tx.sessions.settle()
 	tx.sessions.save()
-	tx.sessions.resyncStandby(policies)
 	tx.undo.saveSystem(s.sys)
+	before := s.sys.Policies
 	s.sys.Shared, s.sys.Users, s.sys.Policies, s.sessions = next, users, policies, s.sessions.with(policies)
+	tx.sessions.policiesChanged(before)
 	return nil
 }

@@ -96,17 +96,17 @@ func TestPromotionReportsMissingPolicy(t *testing.T) {
 // initial copy, in the stream, or only after the standby's policy had been corrected.
 func TestSwitchoverKeepsRevocations(t *testing.T) {
 	t.Parallel()
-	const policy = "SESSION POLICY SET web PREFIX sess: OWNER @json/user TOMBSTONE "
-	for _, name := range []string{"same policy", "policy corrected later"} {
+	const policy = "SESSION POLICY SET web PREFIX sess: OWNER @json/user TOMBSTONE 1"
+	for name, standbyPolicy := range map[string]string{
+		"same policy":         policy,
+		"TOMBSTONE corrected": strings.Replace(policy, "TOMBSTONE 1", "TOMBSTONE 0", 1),
+		"OWNER corrected":     strings.Replace(policy, "/user", "/id", 1),
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a, b := startSite(t, 1), startSite(t, 1)
-			a.do(policy + "1")
-			if name == "same policy" {
-				b.do(policy + "1")
-			} else {
-				b.do(policy + "0")
-			}
+			a.do(policy)
+			b.do(standbyPolicy)
 			revoke := func(s *site, user string) {
 				s.login(user, user+"-revoked", user+"-logged-out")
 				s.do("SESSION REVOKE web " + user + " EXCEPT " + session.IDOf([]byte("sess:"+user+"-logged-out")).String())
@@ -137,9 +137,9 @@ func TestSwitchoverKeepsRevocations(t *testing.T) {
 			b.operate("standby stop")
 			a.do("SESSION REVOKE web copied-lifted BLOCK 0")
 			b.follow(a)
-			if name != "same policy" {
+			if standbyPolicy != policy {
 				b.refuse(promote, `policies ("web") differ from the source's`)
-				b.do(policy + "1")
+				b.do(policy)
 			}
 			b.operate(promote)
 			check(b, "copied", "streamed")

@@ -69,6 +69,29 @@ func TestDroppedTombstonesMakeRevocationUncertain(t *testing.T) {
 	}
 }
 
+// A flood of logouts, or of logins by the blocked user, cannot undo a revocation that was certain.
+func TestFloodCannotDropExtendedTombstone(t *testing.T) {
+	for _, flooder := range []int{7, 42} {
+		m := newPolicyMemory(t)
+		m.store.Update(m.now, 0, func(tx *store.Tx) {
+			tx.ChangeSystem(func(s *store.System) { s.Settings.MaxMemory = 100_000 })
+		})
+		m.want(t, "+OK", barePolicy)
+		m.want(t, "+OK", "SET s:stolen 42")
+		m.want(t, ":1", "DEL s:stolen")
+		m.want(t, revoked(0, 0)+certain, "SESSION REVOKE web 42 BLOCK 5")
+
+		for i := range 1000 {
+			m.now++
+			m.want(t, "+OK", fmt.Sprintf("SET s:%d %d", i, flooder))
+			m.want(t, ":", fmt.Sprintf("DEL s:%d", i))
+		}
+		m.pass(5)
+		m.want(t, "+OK", "SET s:stolen 42")
+		m.want(t, ":0", "EXISTS s:stolen")
+	}
+}
+
 // P6: level 1 revokes as release 0.1.0 does. Raising the level reads the existing sessions again.
 func TestRevocationAtLevelOne(t *testing.T) {
 	const counts = "*6\r\n$5\r\nended\r\n:0\r\n$9\r\nremaining\r\n:0\r\n$10\r\nunreadable\r\n:0\r\n"

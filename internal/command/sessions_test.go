@@ -153,7 +153,6 @@ func TestTombstonesStayWithinTheirShare(t *testing.T) {
 		m.want(t, "+OK", fmt.Sprintf("SET s:%d 7", i))
 		m.want(t, ":1", fmt.Sprintf("DEL s:%d", i))
 	}
-	m.finishIndexing() // the first drop makes room only for the marker that records it
 	if s := m.store.Stats(0).Sessions[0]; m.store.Used() > limit/10 || m.store.Used() < limit/11 || s.Tombstones+s.Dropped != logouts+2 {
 		t.Errorf("%d bytes are used: %+v", m.store.Used(), s)
 	}

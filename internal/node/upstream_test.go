@@ -31,6 +31,9 @@ func TestClusterReplicatesFromNode(t *testing.T) {
 	defer link.Close()
 	copied := ""
 	err = link.Copy(1<<20, func(r *rdb.Record) error {
+		if r.Tombstones != nil {
+			return nil
+		}
 		return r.Commands(1<<20, func(args [][]byte) error {
 			copied += fmt.Sprintf("%s %s %d", args[0], args[1], len(rdbExpireTimes(t, r)))
 			return nil

@@ -32,7 +32,7 @@ func (t *Table) MarkRevoked(log *Log, owner Owner, now int64) Tombstone {
 	return t.put(log, revokedID, owner, revocation, now)
 }
 
-// extension returns the marker that keeps an expired tombstone in effect, if there is one.
+// extension returns the marker that keeps an ordinary tombstone in effect, if there is one.
 func (t *Table) extension(ts Tombstone, now int64, level int) (marker Tombstone, ok bool) {
 	if level < markerLevel || ts.class() != ordinary {
 		return marker, false
@@ -41,9 +41,9 @@ func (t *Table) extension(ts Tombstone, now int64, level int) (marker Tombstone,
 	return marker, ok && now < t.expireTime(marker)
 }
 
-// MarkFlushed records that sessions have ended without tombstones at the given time (ms), and
+// MarkIncomplete records that sessions have ended without tombstones until the given time (ms), and
 // returns the marker.
-func (t *Table) MarkFlushed(log *Log, now int64) Tombstone {
+func (t *Table) MarkIncomplete(log *Log, now int64) Tombstone {
 	return t.markGap(log, now+t.Policy.Tombstone*1000)
 }
 

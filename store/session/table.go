@@ -33,7 +33,7 @@ type Stats struct {
 	Unreadable int64 // keys whose owner cannot be read
 	Tombstones int64 // including blocks
 	// Incomplete is set while tombstones that would still be in effect are missing, because they
-	// were dropped or their sessions were flushed.
+	// were dropped or disabled, or their sessions were flushed.
 	Incomplete bool
 	// Lockout is set while users appear to be locked out; see Activity. It is not replicated.
 	Lockout bool

@@ -224,30 +224,39 @@ func (t *Table) HasExpiredTombstone(now int64) bool {
 // DropTombstone removes one tombstone, which must exist. If none has expired by the given time
 // (ms), it removes the oldest of the lowest class and counts it as dropped.
 //
-// At apply level 2, it may add a tombstone in return: a revocation's tombstone for an expired one
+// At apply level 2, it may add a tombstone in return: a revocation's tombstone for an ordinary one
 // whose owner has been revoked, or the marker of a gap. Repeated calls still empty the table.
 func (t *Table) DropTombstone(log *Log, now int64, level int) {
-	if ts, ok := t.expired(now); ok {
-		t.drop(log, ts)
-		if marker, extended := t.extension(ts, now, level); extended {
-			t.put(log, ts[0], ts.owner(), revocation, marker.time())
-		}
+	ts, expired := t.expired(now)
+	if !expired {
+		ts = t.leastImportant(level)
+	}
+	t.drop(log, ts)
+
+	// When memory is short, only the sessions that had ended before the revocation are promoted.
+	// Otherwise, a blocked user could displace other revocations by logging in again and again.
+	marker, extended := t.extension(ts, now, level)
+	if extended && (expired || ts.time() <= marker.time()) {
+		t.put(log, ts[0], ts.owner(), revocation, marker.time())
+		return
+	}
+	if expired {
 		return
 	}
 
-	rec, _ := t.byAge.seek(narrow{})
-	ts := fromAge(rec)
-	t.drop(log, ts)
 	t.Dropped++
-
-	// No tombstone outlasts the gap's marker except a later block, and dropping that restores it.
 	if level >= markerLevel && ts[0] != gapID {
-		until := t.expireTime(ts)
-		if marker, extended := t.extension(ts, now, level); extended {
-			until = max(until, t.expireTime(marker))
-		}
-		t.markGap(log, until)
+		t.markGap(log, t.expireTime(ts))
 	}
+}
+
+// leastImportant returns the oldest tombstone of the lowest class. The marker of a gap comes last.
+func (t *Table) leastImportant(level int) (ts Tombstone) {
+	t.byAge.ascend(narrow{}, func(rec narrow) bool {
+		ts = fromAge(rec)
+		return level >= markerLevel && ts[0] == gapID
+	})
+	return ts
 }
 
 // TombstoneBytes returns the part of Size that tombstones and blocks use.

@@ -87,7 +87,7 @@ func (p *Policy) warnings() (list []Verdict) {
 			"If users cannot log in again after a logout, repeat SESSION POLICY SET with TOMBSTONE 0.", p.Name)
 	}
 	if p.Incomplete {
-		warn("session-tombstones-dropped", "Session policy %q lacks some tombstones, because memory was short or sessions were flushed. "+
+		warn("session-tombstones-dropped", "Session policy %q lacks some tombstones, because memory was short, sessions were flushed or TOMBSTONE was recently 0. "+
 			"Until those would have expired, a revocation is certain only with a block of at least a day.", p.Name)
 	}
 	switch {

@@ -100,7 +100,7 @@ type target struct {
 	addr string
 	term uint64
 	// generation identifies an import record across its updates, because replacing the record adds
-	// store.ImportVersionGap to its version. When updates alone add as much, the session reconnects.
+	// store.ImportVersionGap to its version. If updates alone add as much, the session reconnects.
 	generation uint64
 }
 
