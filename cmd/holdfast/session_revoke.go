@@ -155,5 +155,5 @@ func explainUncertainty(result, policy fields, block time.Duration) error {
 	if block >= day {
 		return pendingf("the policy is not ready on every shard; repeat this command")
 	}
-	return finalf("the policy lacks some tombstones, as after a flush, or is not ready on every shard, so %s", restore)
+	return pendingf("the policy lacks some tombstones, as after a flush, or is not ready on every shard, so %s", restore)
 }

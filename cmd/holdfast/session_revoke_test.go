@@ -113,7 +113,7 @@ func TestUncertaintyOfOlderOrBusyClusters(t *testing.T) {
 		"apply level 2":  {result: fields{}},
 		"still capping":  {uncertain, fields{"state": resp.BulkString("capping")}, true},
 		"were dropped":   {uncertain, fields{"state": resp.BulkString("ready"), "tombstone": tombstone, "dropped": resp.One}, false},
-		"on every shard": {uncertain, nil, false},
+		"on every shard": {uncertain, nil, true},
 	} {
 		err := explainUncertainty(c.result, c.policy, time.Hour)
 		if !strings.Contains(err.Error(), want) || isPending(err) != c.pending || isFinal(err) == c.pending {
