@@ -546,9 +546,14 @@ func (x *sessionRules) swapped(a, b int) {
 	defer x.reset()
 	for i := range x.tx.store.sessions {
 		t := &x.tx.store.sessions[i]
-		if db := t.Policy.DB; db != a && db != b || t.TombstoneBytes() == 0 || !x.enforcing() {
+		hasTombstones := t.TombstoneBytes() > 0
+		if x.tx.Level() >= 2 { // markers apply to no key, and the swap itself has just added one
+			hasTombstones = t.Stats(x.tx.now).Tombstones > 0
+		}
+		if db := t.Policy.DB; db != a && db != b || !hasTombstones || !x.enforcing() {
 			continue
 		}
+
 		if x.scan(t, x.tx.work+x.tx.Left()); t.State != session.Ready {
 			x.tx.Abort(resp.ErrSessionSwap)
 		}
