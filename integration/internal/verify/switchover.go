@@ -51,8 +51,12 @@ func revokeUser(e *Env, c *Client, owner string) []lateWrite {
 	loggedOut := lateWrite{key: prefix + ":logged-out", owner: owner}
 	login := lateWrite{key: prefix + ":new", owner: owner}
 
+	// A standby receives only the net effect of a transaction, and has no tombstone for a session
+	// that no request could have loaded. The logins must therefore come first.
+	if c.Do("MSET", revoked.key, owner, loggedOut.key, owner).Outcome != testkit.Done {
+		return nil
+	}
 	r := c.multiExec(
-		[]string{"MSET", revoked.key, owner, loggedOut.key, owner},
 		[]string{"DEL", loggedOut.key},
 		[]string{"SESSION", "REVOKE", "pair", owner, "BLOCK", "3600"},
 	)
