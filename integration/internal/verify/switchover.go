@@ -60,7 +60,7 @@ func revokeUser(e *Env, c *Client, owner string) []lateWrite {
 		[]string{"DEL", loggedOut.key},
 		[]string{"SESSION", "REVOKE", "pair", owner, "BLOCK", "3600"},
 	)
-	if r.Outcome != testkit.Done || r.Elems[2].Err() != nil {
+	if r.Outcome != testkit.Done || r.Elems[1].Err() != nil {
 		return nil
 	}
 	if e.IntN(2) == 0 {
