@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,7 +21,9 @@ import (
 type sink struct {
 	slog.Handler
 	resume chan struct{}
-	lines  []map[string]string
+
+	mu    sync.Mutex // synctest.Wait does not order a read before the writes that a timer causes
+	lines []map[string]string
 }
 
 func (s *sink) Handle(_ context.Context, r slog.Record) error {
@@ -29,6 +32,9 @@ func (s *sink) Handle(_ context.Context, r slog.Record) error {
 	for a := range r.Attrs {
 		line[a.Key] = a.Value.String()
 	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.lines = append(s.lines, line)
 	return nil
 }
@@ -36,6 +42,9 @@ func (s *sink) Handle(_ context.Context, r slog.Record) error {
 // tally returns the number of lines with the given value in a field, and of the events in them.
 func (s *sink) tally(field, value string) (lines, events int) {
 	synctest.Wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
 	for _, line := range s.lines {
 		if line[field] == value {
 			count, _ := strconv.Atoi(line["count"])
