@@ -77,9 +77,13 @@ func (n *Node) shutdown() error {
 		}
 		return n.awaitStop("raft", func() { _ = r.Shutdown().Error() }) // Shutdown never fails
 	}
+
+	// Raft waits for its snapshot and its RPCs, so interrupt them first. An RPC to an unresponsive
+	// peer could otherwise outlast shutdownTimeout.
 	n.store.Snapshots.Stop()
-	err := stopRaft()
 	n.net.Endpoint.Close()
+	err := stopRaft()
+
 	n.confirm.Close()
 	err = errors.Join(err, n.awaitStop("startup or a peer connection", n.host.Tasks.Wait))
 	// Raft may have started in the meantime.

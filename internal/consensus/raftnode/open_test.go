@@ -234,6 +234,24 @@ func TestStopDuringASnapshot(t *testing.T) {
 	})
 }
 
+// Stopping a leader does not wait for an RPC to a follower that has stopped responding.
+func TestStopDuringAnUnansweredRPC(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := startCluster(t, nil)
+		leader := c.leader()
+		c.put("a", "1")
+		c.wires.hold(c.others(leader)[0].id, leader.id)
+		c.put("a", "2")
+
+		began := time.Now()
+		leader.halt(t)
+		if took := time.Since(began); leader.result != nil || took > time.Second {
+			t.Errorf("Run returned %v after %v of simulated time", leader.result, took)
+		}
+	})
+}
+
 // P1: a node that has lost its vote or its log does not start. Otherwise it could vote twice, or
 // vote for a candidate that lacks entries that the node has acknowledged.
 func TestOpenRejectsMissingRaftState(t *testing.T) {
