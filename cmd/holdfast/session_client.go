@@ -59,31 +59,10 @@ func (c *sessionClient) attach(p program, cmd *cobra.Command, run func(ctx conte
 // policyTask tracks the command's progress on one policy.
 type policyTask struct {
 	name string
-	// settings holds the policy's fields in SESSION POLICY LIST. It is nil if they are unavailable.
-	settings fields
+	// settings is the policy's entry in SESSION POLICY LIST. It is empty if that is unavailable.
+	settings resp.Value
 	done     bool
 	err      error // why the last attempt failed
-}
-
-// fields is a map reply. A missing field reads as 0 or "".
-type fields map[string]resp.Value
-
-func fieldsOf(reply resp.Value) fields {
-	f := fields{}
-	for pair := range slices.Chunk(reply.Elems(), 2) {
-		f[string(pair[0].Bytes())] = pair[len(pair)-1]
-	}
-	return f
-}
-
-func (f fields) text(name string) string { return string(f[name].Bytes()) }
-
-func (f fields) number(name string) int64 {
-	value, found := f[name]
-	if !found {
-		return 0
-	}
-	return value.Int64()
 }
 
 // finalError is a failure that no retry would change.
@@ -215,9 +194,8 @@ func (c *sessionClient) updateTasks(ctx context.Context, tasks []*policyTask) ([
 	}
 
 	var names []string
-	for _, element := range reply.Elems() {
-		settings := fieldsOf(element)
-		name := settings.text("name")
+	for _, settings := range reply.Elems() {
+		name := string(settings.Field("name").Bytes())
 		names = append(names, name)
 		if c.policy != "" && c.policy != name {
 			continue
@@ -235,7 +213,7 @@ func (c *sessionClient) updateTasks(ctx context.Context, tasks []*policyTask) ([
 
 // lacksOwner reports whether the policy is known to have no OWNER, in which case it is skipped.
 func (t *policyTask) lacksOwner() bool {
-	return t.settings != nil && len(t.settings["owner"].Elems()) == 0
+	return t.settings.Len() > 0 && t.settings.Field("owner").Len() == 0
 }
 
 // checkSelection returns an error unless one of the selected policies can find an owner's sessions.

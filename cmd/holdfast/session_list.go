@@ -55,14 +55,14 @@ func (l *lister) list(ctx context.Context) error {
 func (l *lister) printSessions(tasks []*policyTask) (found bool) {
 	table := tabwriter.NewWriter(l.program.stdout, 0, 0, 2, ' ', 0)
 	for _, task := range tasks {
-		for _, element := range l.sessions[task.name] {
+		for _, s := range l.sessions[task.name] {
 			if !found {
 				fmt.Fprintln(table, "POLICY\tID\tSINCE\tEXPIRES")
 			}
 			found = true
 
-			s := fieldsOf(element)
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", task.name, s.text("id"), sessionTime(s.number("since")), sessionTime(s.number("expire-time")))
+			since, expires := sessionTime(s.Field("since").Int64()), sessionTime(s.Field("expire-time").Int64())
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", task.name, s.Field("id").Bytes(), since, expires)
 		}
 	}
 	_ = table.Flush() // as for all other output
@@ -93,7 +93,7 @@ func (l *lister) printNotes(tasks []*policyTask) (searched bool) {
 		if len(l.sessions[task.name]) == session.MaxBatch {
 			note("only the oldest 1,000 sessions are listed")
 		}
-		if task.settings.number("unreadable") > 0 {
+		if task.settings.Field("unreadable").Int64() > 0 {
 			note(`some keys are unreadable, and may be sessions of this user; see "holdfast runbook session-owners-not-found"`)
 		}
 	}

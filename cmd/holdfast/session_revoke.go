@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store/session"
 )
@@ -109,17 +110,16 @@ func (r *revoker) printPolicies(tasks []*policyTask) (certain bool) {
 func (r *revoker) revokeAll(ctx context.Context, task *policyTask) error {
 	seconds := strconv.FormatInt(int64(r.block/time.Second), 10)
 	for {
-		reply, err := r.do(ctx, "SESSION", "REVOKE", task.name, r.owner, "BLOCK", seconds)
+		result, err := r.do(ctx, "SESSION", "REVOKE", task.name, r.owner, "BLOCK", seconds)
 		if err != nil {
 			return err
 		}
 
-		result := fieldsOf(reply)
-		r.ended[task.name] += result.number("ended")
-		switch {
-		case result.number("remaining") > 0:
-			task.err = pendingf("sessions remaining: %d; repeat this command", result.number("remaining"))
-		case result.number("certain") == 1:
+		r.ended[task.name] += result.Field("ended").Int64()
+		switch remaining := result.Field("remaining").Int64(); {
+		case remaining > 0:
+			task.err = pendingf("sessions remaining: %d; repeat this command", remaining)
+		case result.Field("certain").Int64() == 1:
 			return nil
 		default:
 			return explainUncertainty(result, task.settings, r.block)
@@ -128,27 +128,28 @@ func (r *revoker) revokeAll(ctx context.Context, task *policyTask) error {
 }
 
 // explainUncertainty returns why a revocation that has left no session is not certain. policy is
-// nil if the policy's settings are unavailable. They are one shard's, whereas result covers all.
-func explainUncertainty(result, policy fields, block time.Duration) error {
+// empty if the policy's settings are unavailable. They are one shard's, whereas result covers all.
+func explainUncertainty(result, policy resp.Value, block time.Duration) error {
 	const (
 		day     = session.RevocationSeconds * time.Second
 		restore = "a request in flight can restore a session once the block ends; repeat this command with --block 24h"
 	)
-	_, reported := result["certain"]
+	unreadable := result.Field("unreadable").Int64()
+	state := string(policy.Field("state").Bytes())
 
 	switch {
-	case result.number("unreadable") > 0:
+	case unreadable > 0:
 		return finalf(`unreadable keys: %d, any of which may be a session of this user; see "holdfast runbook session-owners-not-found"`,
-			result.number("unreadable"))
-	case !reported:
+			unreadable)
+	case result.Field("certain").Kind() == resp.KindNull:
 		return finalf("the cluster is below apply level 2 and cannot confirm a logout; finish upgrading all nodes, and repeat this command")
-	case policy == nil:
-	case policy.text("state") != "ready":
-		return pendingf("the policy's state is still %s; repeat this command", policy.text("state"))
+	case policy.Len() == 0:
+	case state != "ready":
+		return pendingf("the policy's state is still %s; repeat this command", state)
 	case block >= day: // makes up for missing tombstones
-	case policy.number("tombstone") == 0:
+	case policy.Field("tombstone").Int64() == 0:
 		return finalf("the policy has TOMBSTONE 0, so %s", restore)
-	case policy.number("dropped") > 0:
+	case policy.Field("dropped").Int64() > 0:
 		return finalf("tombstones were dropped to save memory, so %s", restore)
 	}
 

@@ -105,15 +105,17 @@ func TestSessionRevokeExplainsWhyItIsNotCertain(t *testing.T) {
 
 func TestUncertaintyOfOlderOrBusyClusters(t *testing.T) {
 	t.Parallel()
-	uncertain, tombstone := fields{"certain": resp.Zero}, resp.Int(60)
+	name := resp.BulkString
+	uncertain := resp.Map(name("certain"), resp.Zero)
+	dropping := resp.Map(name("state"), name("ready"), name("tombstone"), resp.Int(60), name("dropped"), resp.One)
 	for want, c := range map[string]struct {
-		result, policy fields
+		result, policy resp.Value
 		pending        bool
 	}{
-		"apply level 2":  {result: fields{}},
-		"still capping":  {uncertain, fields{"state": resp.BulkString("capping")}, true},
-		"were dropped":   {uncertain, fields{"state": resp.BulkString("ready"), "tombstone": tombstone, "dropped": resp.One}, false},
-		"on every shard": {uncertain, nil, true},
+		"apply level 2":  {result: resp.Map(name("ended"), resp.One)},
+		"still capping":  {uncertain, resp.Map(name("state"), name("capping")), true},
+		"were dropped":   {uncertain, dropping, false},
+		"on every shard": {result: uncertain, pending: true},
 	} {
 		err := explainUncertainty(c.result, c.policy, time.Hour)
 		if !strings.Contains(err.Error(), want) || isPending(err) != c.pending || isFinal(err) == c.pending {

@@ -12,7 +12,6 @@ import (
 	"sync"
 
 	"github.com/holdfast/holdfast/internal/migrate/replicator"
-	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store/primacy"
@@ -183,11 +182,10 @@ func epochRecords(ctx context.Context, c *respclient.Client) (map[uint64]string,
 	reply, err := c.Do(ctx, "FUNCTION", "LIST", "LIBRARYNAME", replicator.EpochLibraryPrefix+"*")
 	records := map[uint64]string{}
 	for _, library := range reply.Elems() {
-		fields := fieldsOf(library)
-		number := strings.TrimPrefix(string(fields["library_name"].Bytes()), replicator.EpochLibraryPrefix)
+		number := strings.TrimPrefix(string(library.Field("library_name").Bytes()), replicator.EpochLibraryPrefix)
 		epoch, err := strconv.ParseUint(number, 10, 64)
-		if functions := fields["functions"].Elems(); err == nil && epoch <= maxEpoch && len(functions) == 1 {
-			records[epoch] = string(fieldsOf(functions[0])["description"].Bytes())
+		if functions := library.Field("functions").Elems(); err == nil && epoch <= maxEpoch && len(functions) == 1 {
+			records[epoch] = string(functions[0].Field("description").Bytes())
 		}
 	}
 	return records, err
@@ -293,13 +291,4 @@ func number(field string) int64 {
 	integer, _, _ := strings.Cut(field, ".")
 	n, _ := strconv.ParseInt(integer, 10, 64)
 	return n
-}
-
-// fieldsOf indexes a reply that consists of alternating names and values.
-func fieldsOf(v resp.Value) map[string]resp.Value {
-	fields := map[string]resp.Value{}
-	for list := v.Elems(); len(list) > 1; list = list[2:] {
-		fields[string(list[0].Bytes())] = list[1]
-	}
-	return fields
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/respclient"
 	"github.com/holdfast/holdfast/store"
 	"github.com/holdfast/holdfast/store/primacy"
@@ -132,7 +133,7 @@ func (s *sentinel) refresh(ctx context.Context) error {
 		if err != nil || len(masters.Elems()) == 0 {
 			return errors.Join(err, errors.New("it monitors no master"))
 		}
-		s.name = string(fieldsOf(masters.Elems()[0])["name"].Bytes())
+		s.name = string(masters.Elems()[0].Field("name").Bytes())
 	}
 	reply, err := s.Do(ctx, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", s.name)
 	if err != nil {
@@ -155,10 +156,13 @@ func (s *sentinel) isReplacing(ctx context.Context, addr string) bool {
 	}
 
 	// The leader of a failover names the new master, but describes the old one until it is done.
-	fields := fieldsOf(reply)
-	described := net.JoinHostPort(string(fields["ip"].Bytes()), string(fields["port"].Bytes()))
-	flags := string(fields["flags"].Bytes())
-	return described == addr && (strings.Contains(flags, "o_down") || strings.Contains(flags, "failover_in_progress"))
+	flags := string(reply.Field("flags").Bytes())
+	return addressOf(reply) == addr && (strings.Contains(flags, "o_down") || strings.Contains(flags, "failover_in_progress"))
+}
+
+// addressOf returns the address in a Sentinel's description of an instance.
+func addressOf(instance resp.Value) string {
+	return net.JoinHostPort(string(instance.Field("ip").Bytes()), string(instance.Field("port").Bytes()))
 }
 
 // list returns the addresses of the master's REPLICAS or SENTINELS. If healthy is set, it omits
@@ -166,8 +170,7 @@ func (s *sentinel) isReplacing(ctx context.Context, addr string) bool {
 func (s *sentinel) list(ctx context.Context, what string, healthy bool) (addrs []string, err error) {
 	reply, err := s.Do(ctx, "SENTINEL", what, s.name)
 	for _, instance := range reply.Elems() {
-		f := fieldsOf(instance)
-		addr, flags := net.JoinHostPort(string(f["ip"].Bytes()), string(f["port"].Bytes())), string(f["flags"].Bytes())
+		addr, flags := addressOf(instance), string(instance.Field("flags").Bytes())
 		if down := strings.Contains(flags, "down") || strings.Contains(flags, "disconnected"); adminapi.ValidAddr(addr) && (!healthy || !down) {
 			addrs = append(addrs, addr)
 		}
@@ -226,7 +229,7 @@ func (s *sentinel) announce(ctx context.Context, self *store.Member, addr string
 	if err != nil {
 		return err
 	}
-	epoch, err := strconv.ParseUint(string(fieldsOf(master)["config-epoch"].Bytes()), 10, 64)
+	epoch, err := strconv.ParseUint(string(master.Field("config-epoch").Bytes()), 10, 64)
 	if err != nil {
 		return fmt.Errorf("the Sentinel at %s reports no configuration epoch: %w", s.addr, err)
 	}

@@ -298,6 +298,17 @@ func (v Value) Elems() []Value {
 	return v.elems.list
 }
 
+// Field returns the value that follows name in a reply of alternating names and values, such as a
+// map in either protocol. It returns Null if there is no such field, and takes linear time.
+func (v Value) Field(name string) Value {
+	for list := v.Elems(); len(list) > 1; list = list[2:] {
+		if string(list[0].Bytes()) == name {
+			return list[1]
+		}
+	}
+	return Null
+}
+
 // Append appends v to dst in the given protocol version, 2 or 3, and returns the extended slice.
 func (v Value) Append(dst []byte, proto int) []byte {
 	switch v.kind {

@@ -139,19 +139,9 @@ func describeMissing(parts []part) string {
 	return strings.Join(append([]string{fmt.Sprintf("no answer for %d slots", missing.Len())}, reasons...), "; ")
 }
 
-// field returns a value from a RESP2 map.
-func field(fields resp.Value, name string) resp.Value {
-	for pair := range slices.Chunk(fields.Elems(), 2) {
-		if len(pair) == 2 && pair[0].Kind() == resp.KindBulk && string(pair[0].Bytes()) == name {
-			return pair[1]
-		}
-	}
-	return resp.Zero
-}
-
 func sum(parts []part, name string) (total int64) {
 	for i := range parts {
-		total += field(parts[i].reply, name).Int64()
+		total += parts[i].reply.Field(name).Int64()
 	}
 	return total
 }
@@ -167,7 +157,7 @@ func mergeRevocations(parts []part, ended int64) resp.Value {
 	}
 	for i := range parts {
 		// A shard that failed to answer serves no slots, or the round would have been repeated.
-		if parts[i].err == nil && field(parts[i].reply, "certain").Int64() != 1 {
+		if parts[i].err == nil && parts[i].reply.Field("certain").Int64() != 1 {
 			result.Certain = false
 		}
 	}
@@ -180,12 +170,12 @@ func mergeLists(parts []part) resp.Value {
 	seen := map[string]bool{}
 	for i := range parts {
 		for _, s := range parts[i].reply.Elems() {
-			if id := string(field(s, "id").Bytes()); !seen[id] && len(s.Elems())%2 == 0 {
+			if id := string(s.Field("id").Bytes()); !seen[id] && len(s.Elems())%2 == 0 {
 				seen[id], list = true, append(list, resp.Map(s.Elems()...))
 			}
 		}
 	}
-	slices.SortStableFunc(list, func(a, b resp.Value) int { return cmp.Compare(field(a, "since").Int64(), field(b, "since").Int64()) })
+	slices.SortStableFunc(list, func(a, b resp.Value) int { return cmp.Compare(a.Field("since").Int64(), b.Field("since").Int64()) })
 	return resp.Array(list[:min(len(list), session.MaxBatch)]...)
 }
 
