@@ -229,7 +229,7 @@ func (t *Table) HasExpiredTombstone(now int64) bool {
 func (t *Table) DropTombstone(log *Log, now int64, level int) {
 	ts, expired := t.expired(now)
 	if !expired {
-		ts = t.leastImportant(level)
+		ts = t.nextToEvict(level)
 	}
 	t.drop(log, ts)
 
@@ -250,8 +250,8 @@ func (t *Table) DropTombstone(log *Log, now int64, level int) {
 	}
 }
 
-// leastImportant returns the oldest tombstone of the lowest class. The marker of a gap comes last.
-func (t *Table) leastImportant(level int) (ts Tombstone) {
+// nextToEvict returns the oldest tombstone of the lowest class. The marker of a gap comes last.
+func (t *Table) nextToEvict(level int) (ts Tombstone) {
 	t.byAge.ascend(narrow{}, func(rec narrow) bool {
 		ts = fromAge(rec)
 		return level >= markerLevel && ts[0] == gapID
