@@ -24,12 +24,7 @@ func (f *policyFixture) revocationOutlastsTombstone(t *testing.T) {
 		s.setPolicy(t, "TOMBSTONE", "1")
 		finish = append(finish, s.race(t, byRevoke))
 	}
-	waitOut(t, 1, f.now)
-	for i, s := range sites {
-		old := finish[i]()
-		s.list(t, 0)
-		s.wantEnded(t, old)
-	}
+	f.finishAfterTombstone(t, sites, finish)
 }
 
 // The attacker holds a request and logs out, so the revocation finds no session. The request ends
@@ -44,7 +39,13 @@ func (f *policyFixture) logoutDoesNotEvadeRevocation(t *testing.T) {
 		s.revoke(t, 0, "BLOCK", "1")
 		s.setPolicy(t, "TOMBSTONE", "1") // only now, because a slow machine could miss that second
 	}
+	f.finishAfterTombstone(t, sites, finish)
+}
 
+// finishAfterTombstone lets each site's held request finish once a TOMBSTONE of one second has
+// passed, and checks that the request does not restore its session.
+func (f *policyFixture) finishAfterTombstone(t *testing.T, sites []*site, finish []func() *browser) {
+	t.Helper()
 	waitOut(t, 1, f.now)
 	for i, s := range sites {
 		old := finish[i]()
@@ -53,9 +54,9 @@ func (f *policyFixture) logoutDoesNotEvadeRevocation(t *testing.T) {
 	}
 }
 
-// This is the same attack without a slow backend. Node.js does not limit the time to send a
-// response, so the attacker holds the request by not reading a download. The bystander, whose
-// sessions are not revoked, is the control.
+// The attacker again logs out first, but needs no slow backend. Node.js does not limit the time to
+// send a response, so the attacker holds the request by not reading a download. The bystander,
+// whose sessions are not revoked, is the control.
 func (f *policyFixture) stalledDownloadDoesNotEvadeRevocation(t *testing.T) {
 	f.reset(t)
 	s := f.site("web")
