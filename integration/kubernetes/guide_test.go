@@ -108,8 +108,10 @@ func checkShrinkingIsRefused(r *release) {
 	if n := r.run("kubectl get statefulset sessions-holdfast --output jsonpath={.spec.replicas}"); n != "5" {
 		r.t.Fatalf("the refused upgrade left %s replicas", n)
 	}
+
+	// The rolling update may delete a pod before this command does.
 	r.run(patch + `'spec: {updateStrategy: {type: RollingUpdate}, template: {spec: {schedulingGates: null}}}'
-		kubectl delete pods sessions-holdfast-{1,2}`)
+		kubectl delete pods --ignore-not-found sessions-holdfast-{1,2}`)
 	r.awaitVoters(5)
 }
 
