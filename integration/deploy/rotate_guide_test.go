@@ -329,16 +329,27 @@ func (r *rotation) rotateStandbyPassword() {
 		r.do(4, step, old, next)
 		r.await(standby+"status", following)
 	}
-	for _, node := range r.services {
-		if node.LogContains("WRONGPASS") {
-			r.t.Errorf("a login of %s was rejected", node.Name())
-		}
-	}
+	checkNoLoginFailed(r.t, r.services, "repl")
 	if _, err := r.app.Query(r.system.Machines[0].Data, deployment.Login{User: "repl", Password: old}, "TIME"); err == nil {
 		r.t.Error("the old password is still valid")
 	}
 	r.services[3].Kill9()
 	r.run(r.t, "ssh 10.0.0.1 holdfast standby dissolve")
+}
+
+// checkNoLoginFailed checks that none of the nodes has rejected a login of the user, or had one of
+// its own logins rejected. It ignores the audit events of other users, whose old passwords the test
+// tries on purpose.
+func checkNoLoginFailed(t testing.TB, nodes []*testkit.Process, user string) {
+	t.Helper()
+	for _, node := range nodes {
+		if node.LogContains("WRONGPASS", "msg=audit user="+user+" ") {
+			t.Errorf("%s rejected a login of %s", node.Name(), user)
+		}
+		if node.LogLines("WRONGPASS") > node.LogLines("WRONGPASS", "msg=audit") {
+			t.Errorf("a login of %s was rejected", node.Name())
+		}
+	}
 }
 
 // rotateCertificates replaces the CA and all keys, and checks that the old certificate is revoked.

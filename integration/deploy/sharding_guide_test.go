@@ -269,13 +269,9 @@ func (s *shardedSite) rotateShardPassword(t testing.TB) {
 		s.supervise(t, s.nodes, rotationScript(t, s.hosts, step, old, "rotated"))
 		s.awaitOutput(t, "ssh 10.0.0.11 holdfast shard status", allServed)
 	}
+	checkNoLoginFailed(t, s.nodes, "shard")
 	if _, err := s.operator.Query(s.hosts[8]+":6379", deployment.Login{User: "shard", Password: old}, "SHARD", "INFO"); err == nil {
 		t.Error("the old password is still valid")
-	}
-	for _, node := range s.nodes {
-		if node.LogContains("WRONGPASS") {
-			t.Errorf("a login of %s was rejected", node.Name())
-		}
 	}
 }
 
