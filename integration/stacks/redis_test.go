@@ -2,6 +2,7 @@ package stacks_test
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -14,8 +15,11 @@ const replicationLogin = "masteruser operator\nmasterauth operator-password\n"
 // redisUsers returns the users that a directive of the security guide defines, in Redis's syntax.
 func redisUsers(t *testing.T, directive string) string {
 	t.Helper()
+	// Redis refuses to start if a rule names a command that it lacks.
+	config := regexp.MustCompile(` \+session\|\w+`).ReplaceAllString(secureConfig(t), "")
+
 	var users strings.Builder
-	for line := range strings.Lines(secureConfig(t)) {
+	for line := range strings.Lines(config) {
 		if user, ok := strings.CutPrefix(line, directive+" "); ok {
 			users.WriteString("user " + user)
 		}
