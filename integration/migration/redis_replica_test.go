@@ -28,12 +28,18 @@ func (w *redisReplica) waitSynced(t *testing.T) {
 	r := testkit.MustDial(t, w.redis.Addr())
 	testkit.Eventually(t, harness.Timeout, "Redis has caught up", func() error {
 		master := harness.DoOnMaster(t, w.c, "INFO", "replication")
+		// The node's master_repl_offset would include an entry that it is still applying.
+		raft, err := harness.Query(w.c.Nodes[w.node], "INFO", "raft")
+		if err != nil {
+			return err
+		}
 		holdfast, err := harness.Query(w.c.Nodes[w.node], "INFO", "replication")
 		if err != nil {
 			return err
 		}
+
 		redisInfo := r.MustDo(t, "INFO", "replication")
-		index, applied := infoLine(master, "master_repl_offset"), infoLine(holdfast, "master_repl_offset")
+		index, applied := infoLine(master, "master_repl_offset"), infoLine(raft, "raft_applied_index")
 		sent, got := infoLine(holdfast, "redis_stream_offset"), infoLine(redisInfo, "slave_repl_offset")
 		up := infoLine(redisInfo, "master_link_status")
 		return testkit.Check(index == applied && sent == got && up == "up" && infoLine(holdfast, "redis_stream_id") == infoLine(redisInfo, "master_replid"),
