@@ -89,6 +89,8 @@ func TestPaceAccountsForTheDataset(t *testing.T) {
 		runtimeLimit               int64
 	}{
 		{10 * mib, 0, 0, 1000 * mib, 100, 900 * mib},
+		{10 * mib, 0, 0, 200 * mib, 100, 168 * mib}, // a tenth would not cover the executable
+		{10 * mib, 0, 0, 100 * mib, 100, 84 * mib},
 		{10 * mib, 0, 600 * mib, 1000 * mib, 240, 300 * mib},
 		{11 * mib, 0, 600 * mib, 1000 * mib, 240, 300 * mib}, // too small a change
 		{128 * mib, 0, 950 * mib, 1000 * mib, 50, 100 * mib},

@@ -51,9 +51,14 @@ const (
 	maxPercent = 400
 	// GOGC changes only if it is off by more than 1/tolerance, because setting it stops the world.
 	tolerance = 6
-	// runtimeShare is the percentage of the limit given to the Go runtime and the slabs; the rest
-	// is left for kernel overhead. The runtime always gets at least minRuntimeShare.
-	runtimeShare    = 90
+	// The Go runtime and the slabs get the limit minus a reserve for the executable's resident
+	// pages and for kernel overhead. The reserve is reserveBytes, bounded by two percentages of the
+	// limit. The upper bound leaves room for garbage on a small node that is full.
+	reserveBytes    = 32 << 20
+	minReserveShare = 10
+	maxReserveShare = 16
+	// minRuntimeShare is the percentage of the limit that the runtime gets even if the slabs take
+	// the rest.
 	minRuntimeShare = 10
 	wholeInPercent  = 100
 )
@@ -103,5 +108,7 @@ func runtimeLimit(slabs, limit int64) int64 {
 	if onePercent == 0 {
 		return 0
 	}
-	return onePercent * max(runtimeShare-slabs/onePercent, minRuntimeShare)
+
+	reserve := min(max(reserveBytes/onePercent, minReserveShare), maxReserveShare)
+	return onePercent * max(wholeInPercent-reserve-slabs/onePercent, minRuntimeShare)
 }
